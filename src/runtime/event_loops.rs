@@ -4,8 +4,13 @@ use std::sync::Arc;
 
 use tokio::runtime::{Builder, Handle, Runtime};
 
+use super::clock::sleep_ms;
 use super::compute::n_cores;
 use crate::error::{Error, Result};
+
+/// Period of a timer that each loop always has, milliseconds; below the time limits of requests. Tokio wakes a loop by a system call
+/// for every new timer that is its earliest.
+const STANDING_TIMER_MS: u64 = 5_000;
 
 /// Event loops that connections are spread over: threads that each wait for requests of their own connections.
 ///
@@ -47,6 +52,11 @@ impl EventLoops {
                 .map_err(|error| {
                     Error::internal("cannot start an event loop").with_source(error)
                 })?;
+            runtime.spawn(async {
+                loop {
+                    sleep_ms(STANDING_TIMER_MS).await;
+                }
+            });
             let open = Arc::default();
             Ok(EventLoop { runtime, open })
         };

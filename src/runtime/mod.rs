@@ -6,6 +6,7 @@
 
 pub mod clock;
 pub mod compute;
+pub mod defer;
 pub mod event_loops;
 pub mod failpoint;
 pub mod in_place;

@@ -305,6 +305,17 @@ impl Disk {
             }
             Err(error) => return Err(failed(error)),
         };
+        // The header of a slot, which every strong read asks for, takes one system call; a short read goes the long way.
+        if range.start == 0 && (1..=READ_AT_ONCE_BYTES).contains(&range.end) {
+            bytes.resize(range.end as usize, 0);
+            if file.read_exact(&mut bytes).is_ok() {
+                return Ok(GetOutcome::Found(Fetched {
+                    bytes: bytes.into(),
+                    store_date: None,
+                }));
+            }
+            bytes.clear();
+        }
         let metadata = file.metadata().map_err(failed)?;
         // A directory holds keys; it is none.
         if metadata.is_dir() {

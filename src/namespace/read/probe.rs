@@ -2,9 +2,13 @@
 //!
 //! A probe serves everyone who came before it began; whoever comes later waits for the next one. What it asks is
 //! `wal/probe.rs`. Those who wait drive it themselves: a task of its own would cost a small query more than all else.
+//!
+//! A local disk answers on the spot. There each event loop has probes of its own, since to wake another thread costs more than
+//! the read, and a probe first lets the other requests of its loop join.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::{self, ThreadId};
 
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared, WeakShared};
@@ -13,18 +17,22 @@ use tokio::sync::oneshot;
 
 use crate::error::{Error, Result};
 use crate::namespace::handle::{Namespace, View};
+use crate::runtime::defer::after_ready_tasks;
+use crate::store::StoreKind;
 use crate::store::count::RequestCounter;
 use crate::wal::Probed;
 
 type Found = Result<Arc<View>, Arc<Error>>;
 type Round = Shared<BoxFuture<'static, Found>>;
 
-/// The last probe, which may be under way.
+/// The last probes, which may be under way.
 #[derive(Debug, Default)]
-pub(crate) struct Probe(Mutex<Option<Last>>);
+pub(crate) struct Probe(Mutex<Vec<Last>>);
 
 #[derive(Debug)]
 struct Last {
+    /// The thread whose readers it serves; `None` for all.
+    thread: Option<ThreadId>,
     has_begun: Arc<AtomicBool>,
     round: WeakShared<BoxFuture<'static, Found>>,
 }
@@ -32,15 +40,21 @@ struct Last {
 impl Namespace {
     /// A view that holds every write acknowledged before this call. Cancel safe: others who wait go on.
     pub(crate) async fn current_view(self: &Arc<Self>) -> Result<Arc<View>> {
-        let found = self.next_round().await;
+        let is_local = self.shared.bucket.kind() == StoreKind::Local;
+        let round = self.next_round(is_local.then(|| thread::current().id()));
+        if is_local {
+            after_ready_tasks().await;
+        }
+        let found = round.await;
         found.map_err(|error| error.duplicate())
     }
 
     /// The probe that has not begun yet.
-    fn next_round(self: &Arc<Self>) -> Round {
-        let mut last = self.probe.0.lock();
-        let running = last.as_ref().and_then(|last| last.round.upgrade());
-        if let (Some(round), Some(last)) = (&running, &*last)
+    fn next_round(self: &Arc<Self>, thread: Option<ThreadId>) -> Round {
+        let mut probes = self.probe.0.lock();
+        let last = probes.iter().find(|last| last.thread == thread);
+        let running = last.and_then(|last| last.round.upgrade());
+        if let (Some(round), Some(last)) = (&running, last)
             && !last.has_begun.load(Ordering::SeqCst)
         {
             return round.clone();
@@ -57,7 +71,13 @@ impl Namespace {
             namespace.probe_once().await.map_err(Arc::new)
         };
         let round = async move { counter.scope(probe).await }.boxed().shared();
-        *last = round.downgrade().map(|round| Last { has_begun, round });
+        // A probe holds a reference to its flag until it ends.
+        probes.retain(|last| last.thread != thread && Arc::strong_count(&last.has_begun) > 1);
+        probes.extend(round.downgrade().map(|round| Last {
+            thread,
+            has_begun,
+            round,
+        }));
         round
     }
 
