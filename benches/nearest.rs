@@ -20,6 +20,10 @@ use std::time::Instant;
 use elacsym::filter;
 use elacsym::types::{DocId, NamespaceName};
 
+/// The server's allocator, which also gives it huge pages.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 fn main() {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let [bucket, namespace, ..] = &arguments[..] else {

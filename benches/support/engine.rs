@@ -3,15 +3,17 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use elacsym::namespace::{Engine, EngineOptions, World};
+use elacsym::config::CacheSettings;
+use elacsym::namespace::{Compaction, Engine, EngineOptions, World};
 use elacsym::query::request::{Consistency, Include, Paging, Query, RankBy};
+use elacsym::runtime::memory::memory_bytes;
 use elacsym::runtime::{ComputePool, OsEntropy, SystemClock};
 use elacsym::store::local::LocalBucket;
 use elacsym::telemetry::Metrics;
 use elacsym::types::Clock;
 use elacsym::types::document::RawValue;
 
-/// Opens a bucket that may be served by others too.
+/// Opens a bucket that may be served by others too, with a server's default cache; merges are left to them.
 pub(crate) async fn opened(bucket: &Path) -> Engine {
     let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
     let world = World {
@@ -22,7 +24,15 @@ pub(crate) async fn opened(bucket: &Path) -> Engine {
         compute: Arc::new(ComputePool::new(0).expect("threads")),
         metrics: Arc::new(Metrics::new().expect("metrics")),
     };
-    Engine::new(world, EngineOptions::default())
+    let options = EngineOptions {
+        cache_bytes: CacheSettings::default().memory_bytes_of(memory_bytes()),
+        compaction: Compaction {
+            enabled: false,
+            ..Compaction::default()
+        },
+        ..EngineOptions::default()
+    };
+    Engine::new(world, options)
 }
 
 /// The nearest rows by `vector`, of a state that may be an hour old: the store is asked nothing.

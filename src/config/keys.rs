@@ -68,6 +68,7 @@ pub(super) const KEYS: &[Key] = keys![
     flush.age_ms,
     flush.keep_blocks,
     flush.claim_patience_ms,
+    bulk.memory_bytes,
     retention.history_ms,
     compaction.enabled,
     compaction.fan_in,

@@ -18,9 +18,9 @@ use serde::Serialize;
 
 pub use load::{load, resolve};
 pub use sections::{
-    AUTO, AuthSettings, BackgroundSettings, CacheSettings, CompactionSettings, ComputeSettings,
-    FlushSettings, GcSettings, LogSettings, QuerySettings, RetentionSettings, ServerSettings,
-    StorageSettings, TailSettings, WalSettings,
+    AUTO, AuthSettings, BackgroundSettings, BulkSettings, CacheSettings, CompactionSettings,
+    ComputeSettings, FlushSettings, GcSettings, LogSettings, QuerySettings, RetentionSettings,
+    ServerSettings, StorageSettings, TailSettings, WalSettings,
 };
 pub use values::{Freshness, KeyDigest, LogFormat, Secret};
 
@@ -43,6 +43,8 @@ pub struct Settings {
     pub tail: TailSettings,
     /// When rows move from the log into segments.
     pub flush: FlushSettings,
+    /// Bulk loads.
+    pub bulk: BulkSettings,
     /// What stays of the past.
     pub retention: RetentionSettings,
     /// When segments are merged.

@@ -213,6 +213,21 @@ impl Default for FlushSettings {
     }
 }
 
+/// `[bulk]`: bulk loads.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct BulkSettings {
+    /// Memory for the segments that all bulk loads buffer and write, bytes. Default 512 MiB: two segments of 42 MiB of rows.
+    pub memory_bytes: u64,
+}
+
+impl Default for BulkSettings {
+    fn default() -> Self {
+        Self {
+            memory_bytes: limits::BULK_BYTES,
+        }
+    }
+}
+
 /// `[retention]`: what stays of the past.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct RetentionSettings {

@@ -59,6 +59,7 @@ fn check_positive(settings: &Settings, found: &mut Vec<String>) {
         ("storage.retry_budget_ms", settings.storage.retry_budget_ms),
         ("tail.slow_bytes", settings.tail.slow_bytes),
         ("flush.bytes", settings.flush.bytes),
+        ("bulk.memory_bytes", settings.bulk.memory_bytes),
         ("flush.age_ms", settings.flush.age_ms),
         ("flush.claim_patience_ms", settings.flush.claim_patience_ms),
         ("background.interval_ms", settings.background.interval_ms),

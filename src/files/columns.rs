@@ -7,7 +7,9 @@ use arrow::array::{
     UInt64Array,
 };
 use arrow::compute::cast;
-use arrow::datatypes::{DataType, Field, Float64Type, Int64Type, TimeUnit, UInt64Type};
+use arrow::datatypes::{
+    DataType, Field, Float32Type, Float64Type, Int64Type, TimeUnit, UInt64Type,
+};
 
 use super::{Names, Piece};
 use crate::error::{Error, Result};
@@ -199,6 +201,25 @@ fn values(column: &ArrayRef) -> std::result::Result<Vec<RawValue>, DataType> {
             })
         }
         DataType::Dictionary(_, inner) => values(&as_type(inner)?)?,
+        // Vectors, mostly: spared a cast for each row.
+        DataType::FixedSizeList(item, 1..)
+            if *item.data_type() == DataType::Float32
+                && column.as_fixed_size_list().values().null_count() == 0 =>
+        {
+            let lists = column.as_fixed_size_list();
+            let (numbers, dims) = (
+                lists.values().as_primitive::<Float32Type>().values(),
+                lists.value_length() as usize,
+            );
+            mapped(&|row| lists.is_null(row), &|row| RawValue::Numbers {
+                values: numbers[row * dims..][..dims]
+                    .iter()
+                    .copied()
+                    .map(f64::from)
+                    .collect(),
+                integers: false,
+            })
+        }
         DataType::List(item) | DataType::LargeList(item) | DataType::FixedSizeList(item, _) => {
             let wide = Field::new("item", item.data_type().clone(), true);
             let lists = as_type(&DataType::LargeList(Arc::new(wide)))?;

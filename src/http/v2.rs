@@ -58,7 +58,7 @@ pub(super) async fn query(
 ) -> Answer {
     let (body, _paid) = sent.parse(&state, parse_query).await?;
     if body.disable_cache {
-        state.engine.evict(&name).await?;
+        Box::pin(state.engine.evict(&name)).await?;
     }
     let answers = state.engine.ask(&name, &body.asked).await?;
     let elapsed_ms = started.elapsed_ms(&state);

@@ -57,7 +57,7 @@ impl Namespace {
         let all = BTreeSet::new();
         let live = view
             .live_rows
-            .get_or_try_init(|| self.with_deaths(view, |known| known.masks(view, &all)));
+            .get_or_try_init(|| Box::pin(self.with_deaths(view, |known| known.masks(view, &all))));
         live.await.cloned()
     }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
-use tokio::sync::Mutex as AsyncMutex;
+use tokio::sync::{Mutex as AsyncMutex, MutexGuard};
 
 use super::claims::{Claimed, Claims, PATIENCE_MS_MAX};
 use super::handle::{Log, Namespace, View};
@@ -184,9 +184,14 @@ impl Namespace {
     /// Errors: `NotFound`, `Unavailable`, `OutcomeUnknown`: the rows are safe in either case. Cancel safe:
     /// run on a task of its own, a flush that has begun goes on.
     pub(crate) async fn flush(self: &Arc<Self>) -> Result<Flushed> {
+        Ok(self.flush_and_hold().await?.0)
+    }
+
+    /// Flushes as `flush` does; no other flush of this node starts while the guard lives.
+    pub(super) async fn flush_and_hold(self: &Arc<Self>) -> Result<(Flushed, MutexGuard<'_, ()>)> {
         self.current_view().await?;
-        let _running = self.flusher.running.lock().await;
-        self.flush_once().await
+        let running = self.flusher.running.lock().await;
+        Ok((self.flush_once().await?, running))
     }
 
     async fn flush_once(self: &Arc<Self>) -> Result<Flushed> {

@@ -6,6 +6,7 @@
 mod admission;
 mod ahead;
 pub mod bind;
+mod bulk;
 mod claims;
 mod clean;
 mod clusters;
@@ -17,6 +18,7 @@ mod due;
 mod flush;
 pub mod fsck;
 mod handle;
+mod health;
 mod index_build;
 mod lifecycle;
 mod manifests;
@@ -49,13 +51,14 @@ use futures::stream::{self, StreamExt};
 use tokio::sync::Semaphore;
 
 use crate::error::{Error, Result};
-use crate::format::{corrupt, path};
+use crate::format::corrupt;
 use crate::lsm::state::Life;
 use crate::lsm::{Segment, State};
 use crate::manifest::{self, Written};
 use crate::query::reply::{Answers, Reply};
 use crate::query::request::{Consistency, Query, Questions};
 use crate::rows::RowSum;
+use crate::runtime::MemoryBudget;
 use crate::runtime::compute::ComputePool;
 use crate::runtime::shutdown::Shutdown;
 use crate::runtime::tasks::Tasks;
@@ -71,6 +74,7 @@ use crate::types::{
 };
 use crate::wal::Wal;
 
+pub use bulk::BulkLoad;
 pub use collect::Collected;
 pub use compact::{Compacted, Earlier};
 pub use due::{Attended, DirtyNote, OpenTail, Waiting};
@@ -81,7 +85,7 @@ pub use reap::Reaped;
 pub use warm::Warmth;
 
 use admission::Admission;
-use describe::{Description, Health, NamespacePage};
+use describe::{Description, NamespacePage};
 use due::DirtyNotes;
 use handle::{Namespace, View, not_found};
 use operations::Operations;
@@ -145,6 +149,8 @@ pub(crate) struct Shared {
     pub(crate) quarantine: Quarantine,
     pub(crate) unreadable: Unreadable,
     pub(crate) options: EngineOptions,
+    /// Memory for the runs of bulk loads.
+    bulk: MemoryBudget,
     /// Turns of queries.
     admission: Admission,
     /// States of the past that answers have further pages of.
@@ -261,6 +267,7 @@ impl Engine {
                 cache_metrics,
             )),
             shutdown: Shutdown::new(),
+            bulk: MemoryBudget::new("bulk loads", options.bulk_bytes, bulk::MEMORY_WAIT_MS),
             admission: Admission::new(&options),
             index_builds: Semaphore::new(1),
             past: PastViews::new(options.node_tail_bytes / PAST_SHARE),
@@ -529,28 +536,6 @@ impl Engine {
     /// Makes `ready` false, so that load balancers send no more.
     pub fn drain(&self) {
         self.shared.shutdown.trigger();
-    }
-
-    /// Asks the store, and tells how this node is: one read, and a write where the newest one failed.
-    pub async fn health(&self) -> Health {
-        let asked = self.shared.bucket.get(path::STORE).await;
-        let write_error = self.shared.writable.fault(&self.shared).await;
-        let gauges = &self.shared.metrics.namespace;
-        let wal = &self.shared.metrics.wal;
-        Health {
-            store_ok: asked.is_ok(),
-            store_error: asked.err().map(|error| error.to_string()),
-            store_write_error: write_error,
-            store_url: self.shared.bucket.url().to_owned(),
-            namespaces_open: gauges.open_namespaces.get().max(0) as u64,
-            tail_rows: gauges.tail_rows.get().max(0) as u64,
-            tail_bytes: gauges.tail_bytes.get().max(0) as u64,
-            anchor_failures: wal.anchor_failures_total.get(),
-            unknown_outcomes: wal.unknown_outcomes_total.get(),
-            divergence_alarms: wal.divergence_alarms_total.get(),
-            quarantined_objects: self.shared.quarantine.objects(),
-            unreadable_namespaces: self.shared.unreadable.all(),
-        }
     }
 
     /// Drains, then waits for commits and background work that have begun; call it after the edges have

@@ -20,6 +20,8 @@ pub struct EngineOptions {
     pub node_tail_bytes: u64,
     /// Tail memory of one namespace from which it is flushed, bytes.
     pub flush_bytes: u64,
+    /// Memory for the segments that bulk loads buffer and write, bytes.
+    pub bulk_bytes: u64,
     /// Slots after the last flush from which a namespace is flushed; 0: by the kind of the store.
     pub flush_slots: u64,
     /// How long after a write a namespace is flushed at the latest, milliseconds.
@@ -180,6 +182,7 @@ impl Default for EngineOptions {
             tail_max_bytes: limits::TAIL_BYTES_MAX,
             node_tail_bytes: 4 * limits::TAIL_BYTES_MAX,
             flush_bytes: limits::FLUSH_BYTES,
+            bulk_bytes: limits::BULK_BYTES,
             flush_slots: 0,
             flush_age_ms: limits::FLUSH_AGE_MS,
             rotation: Rotation::default(),

@@ -86,7 +86,7 @@ impl Registry {
         if let Some(open) = self.get(name) {
             return Ok(Some(Found::open(open)));
         }
-        Ok(match self.resolve_live(name, asked).await? {
+        Ok(match Box::pin(self.resolve_live(name, asked)).await? {
             Ok(found) => {
                 self.keep(Arc::clone(&found.namespace));
                 Some(found)

@@ -20,6 +20,7 @@ use crate::types::document::{Document, RawValue, WriteBatch};
 use crate::types::filter::{CompareOp, Filter};
 use crate::types::{DistanceMetric, DocId, NamespaceName, Timestamp, Value};
 
+mod bulk;
 mod clusters;
 mod compact;
 mod degraded;

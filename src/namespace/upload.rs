@@ -43,17 +43,15 @@ impl Namespace {
     ) -> Result<Segment> {
         let parquet = path::segment_parquet(self.id(), claim, n);
         let index = path::segment_index(self.id(), claim, n);
-        let references = {
-            let (parquet, index) = (parquet.clone(), index.clone());
-            let (documents, derived) = (sealed.parquet.clone(), sealed.index.clone());
-            let work = move || {
-                (
-                    codec::object_ref(parquet, &documents),
-                    codec::object_ref(index, &derived),
-                )
-            };
-            self.shared.compute.run_background(work).await?
+        let reference = |path: &str, file: &Bytes, hash| ObjectRef {
+            path: path.to_owned(),
+            bytes: file.len() as u64,
+            hash,
         };
+        let references = (
+            reference(&parquet, &sealed.parquet, sealed.hashes[0]),
+            reference(&index, &sealed.index, sealed.hashes[1]),
+        );
         let documents = self.put_new(&parquet, sealed.parquet);
         let derived = async {
             let uploading = failpoint::reach(point);

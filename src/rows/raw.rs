@@ -184,6 +184,10 @@ pub fn vector(raw: &RawValue, out: &mut Vec<f32>) -> Result<(), Mismatch> {
             format!("{}", out.len()),
         ));
     }
+    // Without an early exit the check is vectorized.
+    if out.iter().fold(true, |all, value| all & value.is_finite()) {
+        return Ok(());
+    }
     match out.iter().position(|value| !value.is_finite()) {
         None => Ok(()),
         Some(at) => Err(Mismatch::new(

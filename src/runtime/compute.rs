@@ -181,7 +181,8 @@ impl ComputePool {
         F: FnOnce() -> T + Send + 'static,
     {
         if bytes > SMALL_BYTES {
-            return self.run(work).await;
+            // Boxed, so that the future of small work stays small.
+            return Box::pin(self.run(work)).await;
         }
         catch_unwind(AssertUnwindSafe(work)).map_err(|panic| panicked(&*panic))
     }

@@ -43,15 +43,14 @@ impl SegmentReader {
         attr: AttrId,
         metric: DistanceMetric,
     ) -> Result<Option<Arc<VectorClusters>>> {
+        if let Some(clusters) = self.cached_clusters(attr) {
+            return Ok(Some(clusters));
+        }
         let opened = self.opened().await?;
         let footer = &opened.footer;
         let Some((index, pages)) = footer.vector_index(attr).zip(footer.vector_pages(attr)) else {
             return Ok(None);
         };
-        let key: Arc<str> = format!("{}#{}", footer.key(), attr.0).into();
-        if let Some(clusters) = self.cache().decoded(&key) {
-            return Ok(Some(clusters));
-        }
         let bytes = self.index_source(&opened, index.clusters.clone()).await?;
         let (path, shape) = (
             Arc::clone(footer.key()),
@@ -65,8 +64,18 @@ impl SegmentReader {
         let clusters = Arc::new(clusters);
         let n_bytes = clusters.memory_bytes();
         self.cache()
-            .keep_decoded(&key, Arc::clone(&clusters), n_bytes);
+            .keep_decoded(&self.key_of_clusters(attr), Arc::clone(&clusters), n_bytes);
         Ok(Some(clusters))
+    }
+
+    /// The clusters of a vector attribute, where the cache has them.
+    pub fn cached_clusters(&self, attr: AttrId) -> Option<Arc<VectorClusters>> {
+        self.cache()
+            .decoded_by((self.shortcuts(), attr.0), || self.key_of_clusters(attr))
+    }
+
+    fn key_of_clusters(&self, attr: AttrId) -> Arc<str> {
+        format!("{}#{}", self.path(), attr.0).into()
     }
 
     /// Fetches the codes of some clusters, in their order. Errors: as `footer`, and of the cache. Cancel safe.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -13,7 +13,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::format::segment::{Footer, IdBlock, IdRead};
 use crate::lsm::Segment;
 use crate::runtime::ComputePool;
-use crate::store::cache::{Admission, BlockCache, CachedFile, Purpose};
+use crate::store::cache::{Admission, BlockCache, CachedFile, Purpose, Shortcuts};
 use crate::store::{Bucket, StoreKind};
 use crate::types::DocId;
 
@@ -36,6 +36,7 @@ struct Inner {
     segment: Arc<Segment>,
     /// The name that the cache keeps the footer under.
     path: Arc<str>,
+    shortcuts: Arc<Shortcuts>,
     /// Held while the footer is read.
     opening: Arc<Mutex<()>>,
     /// Whether it computes behind what somebody waits for.
@@ -63,6 +64,7 @@ impl SegmentReader {
             compute,
             path: segment.index.path.as_str().into(),
             segment,
+            shortcuts: Arc::default(),
             opening: Arc::default(),
             in_background: false,
         }))
@@ -95,11 +97,11 @@ impl SegmentReader {
     /// Ids outside the segment's range cost nothing, those that the filter rules out one footer at most.
     /// Errors: as `footer`, and of the cache. Cancel safe.
     pub async fn find(&self, ids: &[DocId]) -> Result<Vec<Option<u32>>> {
-        let mut rows = vec![None; ids.len()];
+        let (mut rows, bounds) = (vec![None; ids.len()], self.id_bounds());
         let (places, within): (Vec<usize>, Vec<DocId>) = ids
             .iter()
             .enumerate()
-            .filter(|(_, id)| self.in_range(id))
+            .filter(|(_, id)| bounds.as_ref().is_none_or(|bounds| bounds.contains(id)))
             .map(|(at, id)| (at, id.clone()))
             .unzip();
         if within.is_empty() {
@@ -158,8 +160,8 @@ impl SegmentReader {
     /// Finds the ids of some rows, ascending, in their order; `None` where only the documents tell them. Errors: as `footer`,
     /// and of the cache. Cancel safe.
     pub async fn ids_of(&self, rows: &[u32]) -> Result<Option<Vec<DocId>>> {
-        if let Some(ids) = self.resident_ids_of(rows) {
-            return Ok(Some(ids));
+        if let Some(ids) = self.resident_ids() {
+            return Ok(rows.iter().map(|row| ids.get(*row)).collect());
         }
         let opened = self.opened().await?;
         let footer = &opened.footer;
@@ -183,7 +185,7 @@ impl SegmentReader {
     /// Has the ids of some rows, ascending, read by those who will ask for the best of them, where that takes a round trip.
     /// Whatever fails is theirs to find out. Cancel safe.
     pub async fn expect_ids_of(&self, rows: &[u32]) {
-        if self.0.bucket.kind() != StoreKind::Http || self.resident_ids_of(&[]).is_some() {
+        if self.0.bucket.kind() != StoreKind::Http || self.resident_ids().is_some() {
             return;
         }
         let Ok(opened) = self.opened().await else {
@@ -200,18 +202,21 @@ impl SegmentReader {
         );
     }
 
-    fn in_range(&self, id: &DocId) -> bool {
+    /// Whether the segment may hold an id from `min` to `max`.
+    pub fn overlaps(&self, min: &DocId, max: &DocId) -> bool {
+        self.id_bounds()
+            .is_none_or(|bounds| bounds.start() <= max && min <= bounds.end())
+    }
+
+    /// The smallest and the largest id; `None` where the statistics hold no ids.
+    fn id_bounds(&self) -> Option<RangeInclusive<DocId>> {
         let stats = &self.0.segment.stats;
-        match (stats.id_min.to_id(), stats.id_max.to_id()) {
-            (Some(min), Some(max)) => min <= *id && *id <= max,
-            // Bounds that are no ids say nothing.
-            _ => true,
-        }
+        Some(stats.id_min.to_id()?..=stats.id_max.to_id()?)
     }
 
     pub(super) async fn opened(&self) -> Result<Arc<Opened>> {
         let (cache, path) = (&self.0.cache, &self.0.path);
-        if let Some(opened) = cache.decoded(path) {
+        if let Some(opened) = cache.decoded_by((self.shortcuts(), 0), || Arc::clone(path)) {
             return Ok(opened);
         }
         let _turn = self.0.opening.lock().await;
@@ -227,6 +232,11 @@ impl SegmentReader {
     /// The path of the index file.
     pub(super) fn path(&self) -> &Arc<str> {
         &self.0.path
+    }
+
+    /// Shortcuts to the values that the cache keeps of this segment.
+    pub(crate) fn shortcuts(&self) -> &Shortcuts {
+        &self.0.shortcuts
     }
 
     pub(crate) fn cache(&self) -> &Arc<BlockCache> {

@@ -5,8 +5,9 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use arrow::array::{Array, ArrayRef};
+use arrow::array::{Array, ArrayRef, AsArray};
 use arrow::compute::concat;
+use arrow::datatypes::UInt64Type;
 use futures::TryStreamExt;
 
 use super::reader::{Opened, SegmentReader};
@@ -16,6 +17,7 @@ use crate::format::segment::VectorClusters;
 use crate::rows;
 use crate::store::cache::Admission;
 use crate::types::{AttrId, DocId};
+use crate::vector::kernel::prefetch;
 
 /// Multiple of their size that searches look at before codes are joined with those of other segments: hundreds of searches. Joining
 /// takes as long as thousands, but once: its clusters are kept in the bucket. Codes that others push out of memory again and again are
@@ -109,17 +111,30 @@ impl ResidentCodes {
 
 /// The ids of all rows of a segment, kept under the path of its index file.
 #[derive(Debug)]
-struct ResidentIds(ArrayRef);
+pub struct ResidentIds(ArrayRef);
+
+impl ResidentIds {
+    /// The id of a row; `None` beyond the last.
+    pub fn get(&self, row: u32) -> Option<DocId> {
+        ((row as usize) < self.0.len()).then(|| rows::id_at(&self.0, row as usize))
+    }
+
+    /// Prefetches the numeric ids of rows that are about to be answered.
+    pub fn prefetch(&self, rows: &[u32]) {
+        if let Some(ids) = self.0.as_primitive_opt::<UInt64Type>() {
+            let ids = rows
+                .iter()
+                .filter_map(|row| ids.values().get(*row as usize));
+            ids.for_each(|id| prefetch(std::slice::from_ref(id)));
+        }
+    }
+}
 
 impl SegmentReader {
-    /// Finds the ids of some rows among those that are in memory whole; `None` where they are not.
-    pub(super) fn resident_ids_of(&self, rows: &[u32]) -> Option<Vec<DocId>> {
-        let ids: Arc<ResidentIds> = self.cache().codes(self.path())?;
-        let ResidentIds(ids) = &*ids;
-        let ids = rows
-            .iter()
-            .map(|row| ((*row as usize) < ids.len()).then(|| rows::id_at(ids, *row as usize)));
-        ids.collect()
+    /// The ids of all rows, where they are in memory.
+    pub fn resident_ids(&self) -> Option<Arc<ResidentIds>> {
+        self.cache()
+            .codes((self.shortcuts(), 0), || Arc::clone(self.path()))
     }
 
     /// Brings the ids of all rows into memory, unless they take far more room than numbers do.
@@ -127,7 +142,7 @@ impl SegmentReader {
     /// Errors: of the documents. Cancel safe.
     pub async fn load_ids(&self) -> Result<()> {
         let (cache, key) = (self.cache(), self.path());
-        if cache.codes::<ResidentIds>(key).is_some() {
+        if self.resident_ids().is_some() {
             return Ok(());
         }
         let mut read = self.id_columns().await?;
@@ -149,12 +164,14 @@ impl SegmentReader {
 
     /// The codes of a vector attribute, as far as they are in memory whole.
     pub fn resident_codes(&self, attr: AttrId) -> Arc<ResidentCodes> {
-        let (cache, key) = (self.cache(), self.key_of_codes(attr));
-        cache.codes(&key).unwrap_or_else(|| {
-            let none = Arc::default();
-            cache.keep_codes(&key, Arc::clone(&none), NONE_BYTES);
-            none
-        })
+        let (cache, key) = (self.cache(), || self.key_of_codes(attr));
+        cache
+            .codes((self.shortcuts(), attr.0), key)
+            .unwrap_or_else(|| {
+                let none = Arc::default();
+                cache.keep_codes(&key(), Arc::clone(&none), NONE_BYTES);
+                none
+            })
     }
 
     /// Counts bytes of codes that a search found in memory.

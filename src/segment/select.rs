@@ -76,7 +76,11 @@ impl SegmentReader {
     pub async fn select(&self, filter: &BoundFilter, purpose: &Purpose) -> Result<Arc<Selected>> {
         let key = match filter.parts() <= KEPT_PARTS_MAX {
             true => self.key_of(filter),
-            false => return self.select_anew(filter, purpose).await.map(Arc::new),
+            false => {
+                return Box::pin(self.select_anew(filter, purpose))
+                    .await
+                    .map(Arc::new);
+            }
         };
         let cache = self.cache();
         if let Some(kept) = cache.selected::<Kept>(&key)
@@ -84,7 +88,7 @@ impl SegmentReader {
         {
             return Ok(Arc::clone(&kept.selected));
         }
-        let selected = Arc::new(self.select_anew(filter, purpose).await?);
+        let selected = Arc::new(Box::pin(self.select_anew(filter, purpose)).await?);
         let kept = Kept {
             filter: filter.clone(),
             selected: Arc::clone(&selected),

@@ -36,6 +36,11 @@ impl VectorPiece {
         self.page.rows.clone()
     }
 
+    /// Its vectors as they are stored.
+    pub(super) fn bytes(&self) -> &[u8] {
+        &self.bytes
+    }
+
     /// All its vectors, one after the other; a copy only where they are no f32, or the bytes not aligned.
     pub fn vectors(&self) -> Cow<'_, [f32]> {
         if cfg!(target_endian = "little")

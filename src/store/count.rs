@@ -96,8 +96,8 @@ tokio::task_local! {
 
 impl RequestCounter {
     /// Runs a future so that the store requests it makes are counted here.
-    pub async fn scope<F: Future>(&self, future: F) -> F::Output {
-        CURRENT.scope(self.clone(), future).await
+    pub fn scope<F: Future>(&self, future: F) -> impl Future<Output = F::Output> + use<F> {
+        CURRENT.scope(self.clone(), future)
     }
 
     /// The counter of the request being served, where there is one; hand it to spawned tasks.

@@ -110,6 +110,8 @@ pub const STATS_VALUE_BYTES_MAX: usize = 32;
 pub const SEGMENT_VALUES_MAX: usize = 128;
 /// Tail memory from which a namespace is flushed: one segment of a size worth reading, bytes.
 pub const FLUSH_BYTES: u64 = 64 << 20;
+/// Memory for the segments of all bulk loads of a node, bytes.
+pub const BULK_BYTES: u64 = 512 << 20;
 /// Slots after the last flush from which a namespace in a store over HTTP is flushed: bounds what an open
 /// must read.
 pub const FLUSH_SLOTS_HTTP: u64 = 2_048;

@@ -262,6 +262,50 @@ async fn load_that_broke_off_is_completed_by_the_same_one() {
 }
 
 #[tokio::test]
+async fn large_load_becomes_segments_and_keeps_the_pieces_before_a_bad_row() {
+    // Six pieces, of which the first two are logged; the bad row is in the last.
+    let line = |id: u32| match id {
+        10_900 => format!("{{\"id\":{id},\"t\":7}}\n"),
+        _ => format!("{{\"id\":{id},\"t\":\"{}\"}}\n", "x".repeat(4_000)),
+    };
+    let text: String = (0..11_000).map(line).collect();
+    for skips in [false, true] {
+        let app = app(&[]).await;
+        let frames = text.as_bytes().chunks(1 << 20).map(Bytes::copy_from_slice);
+        let frames: Vec<_> = frames.map(Ok::<_, std::io::Error>).collect();
+        let parameters = if skips { "?on_error=skip" } else { "" };
+        let (status, answer) = load(
+            &app,
+            parameters,
+            NDJSON,
+            Body::from_stream(stream::iter(frames)),
+        )
+        .await;
+        let query = json!({"aggregate_by": {"n": ["Count"]}}).to_string();
+        let count = send(&app, request("POST", QUERY, query)).await.2["aggregations"]["n"].take();
+        if skips {
+            assert_eq!(
+                (status.as_u16(), &answer["errors"][0]["line"]),
+                (200, &json!(10_901))
+            );
+            assert_eq!(
+                (&answer["rows_upserted"], &count),
+                (&json!(10_999), &json!(10_999))
+            );
+        } else {
+            assert_eq!(
+                (status.as_u16(), &answer["details"]["line"]),
+                (400, &json!("10901"))
+            );
+            assert_eq!(answer["details"]["rows_upserted"], count.to_string());
+            assert!(count.as_u64() > Some(10_000), "{count}");
+        }
+        let (_, _, metadata) = send(&app, request("GET", "/v2/namespaces/ns/metadata", "")).await;
+        assert_eq!(metadata["index"]["status"], "up-to-date", "{metadata}");
+    }
+}
+
+#[tokio::test]
 async fn load_with_many_refusals_is_told_the_same_when_it_is_sent_again() {
     let line = |id: u32| match id % 50 {
         0 => format!("{{\"id\":{id},\"n\":\"x\"}}\n"),

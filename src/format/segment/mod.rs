@@ -18,6 +18,7 @@ mod metadata;
 mod parquet;
 mod prove;
 mod reindex;
+mod row_groups;
 mod seal;
 mod sort;
 mod stats;
@@ -33,7 +34,7 @@ pub use footer::{Column, Footer, RowOrder};
 pub use ids::{ID_BLOCK_BYTES_MAX, IdBlock, IdRead, RowIdRead};
 pub use merge::{MergePart, MergeSource, plan_merge};
 pub use reindex::{Reindexed, prove_whole, reindex};
-pub use seal::{SealedSegment, object_ref, seal, seal_beside};
+pub use seal::{SealedSegment, SegmentDraft, object_ref, seal, seal_beside};
 pub use sums::{BlockSums, SUM_BLOCK_BYTES};
 pub use vectors::{VectorPage, VectorPages};
 

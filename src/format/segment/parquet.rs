@@ -18,6 +18,7 @@ use parquet::errors::ParquetError;
 use parquet::file::properties::{EnabledStatistics, WriterProperties};
 use parquet::schema::types::ColumnPath;
 
+use super::row_groups;
 use crate::error::{Error, Result};
 use crate::rows::{self, layout, sparse};
 use crate::types::{AttributeType, NamespaceSchema, VectorElement};
@@ -46,20 +47,16 @@ pub(super) fn write(chunks: &[RecordBatch], schema: &NamespaceSchema) -> Result<
     // About as large as the rows, or smaller. What is not used is never asked of the system; memory that grows is, again and again.
     let room = chunks.iter().map(rows::memory_bytes).sum();
     let file = Vec::with_capacity(room);
-    let mut writer =
+    let writer =
         ArrowWriter::try_new(file, Arc::clone(&outside), Some(properties)).map_err(unwritten)?;
-    for chunk in chunks {
-        let columns = chunk
-            .columns()
-            .iter()
-            .zip(outside.fields())
-            .map(|(column, field)| with_field(column, field))
-            .collect::<Result<Vec<_>>>()?;
-        let batch = RecordBatch::try_new(Arc::clone(&outside), columns)
-            .map_err(|error| Error::internal("cannot lay out a segment").with_source(error))?;
-        writer.write(&batch).map_err(unwritten)?;
-    }
-    writer.into_inner().map_err(unwritten)
+    let batches = chunks.iter().map(|chunk| {
+        let columns = chunk.columns().iter().zip(outside.fields());
+        let columns = columns.map(|(column, field)| with_field(column, field));
+        RecordBatch::try_new(Arc::clone(&outside), columns.collect::<Result<_>>()?)
+            .map_err(|error| Error::internal("cannot lay out a segment").with_source(error))
+    });
+    let batches: Vec<RecordBatch> = batches.collect::<Result<_>>()?;
+    row_groups::write(writer, &batches, GROUP_ROWS_MAX).map_err(unwritten)
 }
 
 fn unwritten(error: ParquetError) -> Error {
@@ -110,7 +107,6 @@ fn properties(schema: &NamespaceSchema) -> Result<WriterProperties> {
     let mut properties = WriterProperties::builder()
         .set_created_by("elacsym".to_owned())
         .set_compression(zstd)
-        .set_max_row_group_row_count(Some(GROUP_ROWS_MAX))
         .set_write_batch_size(PAGE_ROWS)
         .set_data_page_row_count_limit(PAGE_ROWS)
         .set_dictionary_page_size_limit(DICTIONARY_BYTES_MAX)

@@ -21,7 +21,7 @@ use crate::rows::{self, layout};
 use crate::text::Analyzer;
 use crate::types::{
     Analysis, AttrId, AttributeSchema, AttributeType, FooterRef, IdKind, NamespaceSchema,
-    ObjectRef, Stats, TextIndexes, VectorElement, limits,
+    ObjectRef, Stats, TextIndexes, VectorElement, WalSeq, limits,
 };
 
 /// The indexes of vector attributes.
@@ -41,6 +41,8 @@ pub struct SealedSegment {
     pub parquet: Bytes,
     /// What is derived from them; the footer is its end.
     pub index: Bytes,
+    /// XXH3-128 of `parquet` and of `index`.
+    pub hashes: [u128; 2],
     /// Where the footer lies in the index file.
     pub footer: FooterRef,
     /// Rows.
@@ -81,10 +83,61 @@ pub fn seal_beside(
     shared: &SharedClusters,
 ) -> Result<SealedSegment> {
     let chunks = sort::sorted(batches, schema)?;
-    let (file, codes) = write(&chunks, schema, shared);
-    let (file, head) = file?;
-    let derived = derive(&file, head, &chunks, schema, codes)?;
+    let build = || clusters::build_all(&chunks, schema, shared);
+    let (codes, documents) = match schema.vectors().is_empty() {
+        true => (build(), write_documents(&chunks, schema)),
+        false => clusters::at_once(&build, || write_documents(&chunks, schema)),
+    };
+    finish(documents?, &chunks, schema, codes)
+}
+
+/// Sorted rows and the indexes of their vectors: the part of a segment that does not depend on its log position.
+#[derive(Debug)]
+pub struct SegmentDraft {
+    chunks: Vec<RecordBatch>,
+    codes: Codes,
+}
+
+impl SegmentDraft {
+    /// Sorts and indexes rows without log positions. Arguments and errors: as [`seal_beside`].
+    pub fn new(
+        batches: &[RecordBatch],
+        schema: &NamespaceSchema,
+        shared: &SharedClusters,
+    ) -> Result<Self> {
+        let chunks = sort::sorted(batches, schema)?;
+        let codes = clusters::build_all(&chunks, schema, shared);
+        Ok(Self { chunks, codes })
+    }
+
+    /// Seals the rows as written at `seq`, which is stored where `schema` has a column for it. Errors: as [`seal`].
+    pub fn seal(self, schema: &NamespaceSchema, seq: WalSeq) -> Result<SealedSegment> {
+        let stamp = |chunk: &RecordBatch| {
+            rows::align(
+                &rows::with_seqs(chunk, vec![seq.0; chunk.num_rows()])?,
+                schema,
+            )
+        };
+        let chunks: Vec<RecordBatch> = self.chunks.iter().map(stamp).collect::<Result<_>>()?;
+        finish(
+            write_documents(&chunks, schema)?,
+            &chunks,
+            schema,
+            self.codes,
+        )
+    }
+}
+
+/// Adds the index file to the documents.
+fn finish(
+    (file, head): (Bytes, Head),
+    chunks: &[RecordBatch],
+    schema: &NamespaceSchema,
+    codes: Codes,
+) -> Result<SealedSegment> {
+    let derived = derive(&file, head, chunks, schema, codes)?;
     Ok(SealedSegment {
+        hashes: [xxh3_128(&file), xxh3_128(&derived.index)],
         parquet: file,
         index: derived.index,
         footer: derived.footer,
@@ -96,25 +149,12 @@ pub fn seal_beside(
     })
 }
 
-/// Writes the documents of a segment and reads them back, and beside that, on a thread of their own, makes the codes of their
-/// vectors.
-fn write(
-    chunks: &[RecordBatch],
-    schema: &NamespaceSchema,
-    shared: &SharedClusters,
-) -> (Result<(Bytes, Head)>, Codes) {
-    let build = || clusters::build_all(chunks, schema, shared);
-    let documents = || {
-        let file = Bytes::from(parquet::write(chunks, schema)?);
-        let head = head_of(&file, chunks, schema)?;
-        prove_documents(&file, head.clone(), chunks, schema)?;
-        Ok((file, head))
-    };
-    if schema.vectors().is_empty() {
-        return (documents(), build());
-    }
-    let (codes, file) = clusters::at_once(&build, documents);
-    (file, codes)
+/// Writes the documents of a segment and reads them back.
+fn write_documents(chunks: &[RecordBatch], schema: &NamespaceSchema) -> Result<(Bytes, Head)> {
+    let file = Bytes::from(parquet::write(chunks, schema)?);
+    let head = head_of(&file, chunks, schema)?;
+    prove_documents(&file, head.clone(), chunks, schema)?;
+    Ok((file, head))
 }
 
 /// All that follows from the documents of a segment.
@@ -285,8 +325,9 @@ fn add_vectors(
     let mut vectors = chunks.iter().flat_map(|chunk| vectors_of(chunk, attr));
     let mut present = vec![0_u64; draft.head.rows.div_ceil(64) as usize];
     let (mut pages, mut value, mut checks) = (Vec::new(), 0_u32, Vec::new());
+    let mut expected: Vec<u8> = Vec::new();
     for place in places {
-        let mut expected: Vec<u8> = Vec::new();
+        expected.clear();
         let first_value = value;
         for row in place.rows.clone() {
             let vector = vectors.next().ok_or_else(|| unproved("pages of vectors"))?;

@@ -1,6 +1,6 @@
 //! Bulk loads: a body of any size and several formats, written piece by piece as it comes.
 //!
-//! While one piece is being committed the next is read, and no more: a client that sends faster waits. What was committed
+//! While one piece is being written the next is read, and no more: a client that sends faster waits. What was committed
 //! stays, whatever happens to the rest. Read `source.rs` for the way from bytes to documents.
 
 mod source;
@@ -26,12 +26,12 @@ use super::extract::{Author, Namespace, Started, half_digest, idempotency_text};
 use crate::error::{Error, ErrorKind, Result};
 use crate::files::plan::plan;
 use crate::files::{Failure, Piece};
-use crate::namespace::IdempotencyKey;
 use crate::namespace::bind::bind;
+use crate::namespace::{BulkLoad, IdempotencyKey};
 use crate::runtime::Meter;
 use crate::runtime::clock::{sleep_ms, within_ms};
-use crate::types::document::{Document, RawValue, WriteBatch, WriteOutcome};
-use crate::types::{DistanceMetric, NamespaceName, NamespaceSchema, WalSeq};
+use crate::types::document::{Document, RawValue, WriteBatch};
+use crate::types::{DistanceMetric, NamespaceSchema, WalSeq};
 use source::{Load, Source, Step};
 use wish::Wish;
 
@@ -43,10 +43,9 @@ const FAILURES_TOLD: usize = 100;
 const CAREFUL_ROWS: usize = 256;
 /// Refusals after which a piece is written so.
 const CAREFUL_AFTER: usize = 8;
-/// How long a write is tried again that finds no room or no answer, milliseconds: flushes make room within seconds.
+/// Longest wait for memory to decode a piece, milliseconds.
 const PATIENCE_MS: u64 = 120_000;
 const AGAIN_MS: u64 = 200;
-const AGAIN_MS_MAX: u64 = 2_000;
 /// Documents that a dry run shows.
 const SHOWN_ROWS: usize = 3;
 
@@ -76,7 +75,7 @@ pub(super) async fn load(
     let source = Source::new(&parts.headers, &wish, &schema, budget, key.is_some())?;
     let mut loading = Loading {
         state: &state,
-        name: &name,
+        writer: BulkLoad::new(&state.engine, &name),
         wish: &wish,
         schema,
         began_at: seq,
@@ -94,8 +93,11 @@ pub(super) async fn load(
         return Ok(Json(loading.preview(&source, first)?).into_response());
     }
     let ended = loading.run(source, &mut frames).await;
+    // Pieces before a bad row or a broken body stay.
+    let flushed = loading.writer.flush().await.map_err(Ended::from);
+    loading.count_commits();
     let told = loading.told;
-    match ended {
+    match flushed.and(ended) {
         Ok(()) => Ok(Json(told.view(started.elapsed_ms(&state))).into_response()),
         Err(Ended::Problem(problem)) => Err(problem),
         // What is there already is told with the cause.
@@ -168,7 +170,7 @@ impl Told {
 /// A load under way.
 struct Loading<'a> {
     state: &'a AppState,
-    name: &'a NamespaceName,
+    writer: BulkLoad,
     wish: &'a Wish,
     /// The schema before the load.
     schema: NamespaceSchema,
@@ -267,20 +269,10 @@ impl Loading<'_> {
                 body: digest,
             });
             match self
-                .commit(&piece.documents[..n_rows], load.bytes, key, declared)
+                .submit(&mut piece.documents, n_rows, load.bytes, key, declared)
                 .await
             {
-                Ok(outcome) => {
-                    let rows = outcome.rows_upserted.unwrap_or_default();
-                    match outcome.seq <= self.began_at {
-                        true => self.told.rows_repeated += rows,
-                        false => {
-                            self.told.rows_upserted += rows;
-                            self.told.commits += 1;
-                        }
-                    }
-                    self.told.seq = self.told.seq.max(outcome.seq);
-                    piece.documents.drain(..n_rows);
+                Ok(()) => {
                     piece.lines.drain(..n_rows);
                 }
                 Err(error) => {
@@ -318,37 +310,40 @@ impl Loading<'_> {
         Ok(())
     }
 
-    /// Commits documents, however long a flush takes that makes room for them.
-    async fn commit(
-        &self,
-        documents: &[Document],
+    /// Hands the first `n_rows` documents to the writer; they stay in `documents` where it refuses them.
+    async fn submit(
+        &mut self,
+        documents: &mut Vec<Document>,
+        n_rows: usize,
         bytes: usize,
         key: Option<IdempotencyKey>,
         declared: &WriteBatch,
-    ) -> Result<WriteOutcome> {
-        let engine = &self.state.engine;
-        let until_ms = self.state.clock.monotonic_ms() + PATIENCE_MS;
-        loop {
-            let batch = WriteBatch {
-                upserts: documents.to_vec(),
-                has_upserts: true,
-                bytes,
-                author: self.author.clone(),
-                ..declared.clone()
-            };
-            let error = match engine.write(self.name, batch, key).await {
-                Ok(outcome) => return Ok(outcome),
-                Err(error) => error,
-            };
-            // Writing a document again is no harm.
-            let may_pass = matches!(
-                error.kind(),
-                ErrorKind::QuotaExceeded | ErrorKind::Unavailable | ErrorKind::OutcomeUnknown
-            );
-            if !may_pass || self.state.clock.monotonic_ms() >= until_ms {
-                return Err(error);
+    ) -> Result<()> {
+        let batch = Arc::new(WriteBatch {
+            upserts: documents.drain(..n_rows).collect(),
+            has_upserts: true,
+            bytes,
+            author: self.author.clone(),
+            ..declared.clone()
+        });
+        let written = self.writer.write(&batch, key).await;
+        self.count_commits();
+        if written.is_err() {
+            documents.splice(..0, Arc::unwrap_or_clone(batch).upserts);
+        }
+        written
+    }
+
+    fn count_commits(&mut self) {
+        for commit in self.writer.take_commits() {
+            let rows = commit.rows_upserted.unwrap_or_default();
+            if commit.seq <= self.began_at {
+                self.told.rows_repeated += rows;
+            } else {
+                self.told.rows_upserted += rows;
+                self.told.commits += 1;
             }
-            sleep_ms(error.retry_after_ms().unwrap_or(AGAIN_MS).min(AGAIN_MS_MAX)).await;
+            self.told.seq = self.told.seq.max(commit.seq);
         }
     }
 }

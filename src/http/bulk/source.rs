@@ -66,7 +66,7 @@ enum Reader {
     },
     Table(Box<Table>),
     Vectors(Vectors),
-    /// Arrow and Parquet, which are read from their end.
+    /// Arrow and Parquet.
     Spooled(Box<Spool>),
 }
 
@@ -123,7 +123,7 @@ impl Source {
             Format::Vectors => Reader::Vectors(Vectors::default()),
             Format::Columns => {
                 let columns = Columns::new(wish.names.clone(), wish.numbered);
-                Reader::Spooled(Box::new(Spool::new(columns)?))
+                Reader::Spooled(Box::new(Spool::new(columns, is_keyed)?))
             }
         };
         Ok(Self {

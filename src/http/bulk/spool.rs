@@ -1,11 +1,13 @@
-//! Arrow and Parquet bodies: their index stands at the end, so that they are kept in a temporary file until they are whole.
+//! Arrow and Parquet bodies. An Arrow stream is decoded as it arrives. Files have their index at the end, and a load with an
+//! idempotency key needs the digest of its whole body: these are kept in a temporary file until they are complete.
 
 use std::collections::VecDeque;
 use std::fs::File;
 use std::io::{BufReader, Read, Seek, Write};
 
 use arrow::array::{Array, RecordBatch, RecordBatchReader};
-use arrow::ipc::reader::{FileReader, StreamReader};
+use arrow::buffer::Buffer;
+use arrow::ipc::reader::{FileReader, StreamDecoder, StreamReader};
 use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
 use sha2::{Digest, Sha256};
 
@@ -19,11 +21,16 @@ use crate::types::document::SchemaSpec;
 const BATCH_ROWS: usize = 4_096;
 const PARQUET_MAGIC: &[u8] = b"PAR1";
 const ARROW_MAGIC: &[u8] = b"ARROW1";
+/// First byte of a message in an Arrow stream.
+const STREAM_MARKER: u8 = 0xff;
 
 /// File that has no name and goes with its owner.
 pub(super) struct Spool {
     file: File,
-    sum: Sha256,
+    /// Hash of the body, where the load has an idempotency key.
+    sum: Option<Sha256>,
+    has_begun: bool,
+    stream: Option<StreamDecoder>,
     digest: u128,
     columns: Columns,
     batches: Option<Box<dyn RecordBatchReader + Send>>,
@@ -33,10 +40,12 @@ pub(super) struct Spool {
 
 impl Spool {
     /// Errors: `Internal` where there is no room for temporary files.
-    pub(super) fn new(columns: Columns) -> Result<Self> {
+    pub(super) fn new(columns: Columns, is_keyed: bool) -> Result<Self> {
         Ok(Self {
             file: tempfile::tempfile().map_err(no_room)?,
-            sum: Sha256::new(),
+            sum: is_keyed.then(Sha256::new),
+            has_begun: false,
+            stream: None,
             digest: 0,
             columns,
             batches: None,
@@ -45,13 +54,36 @@ impl Spool {
     }
 
     pub(super) fn push(&mut self, bytes: &[u8]) -> Result<()> {
-        self.sum.update(bytes);
-        self.file.write_all(bytes).map_err(no_room)
+        match &mut self.sum {
+            Some(sum) => sum.update(bytes),
+            None if !self.has_begun && bytes.first() == Some(&STREAM_MARKER) => {
+                self.stream = Some(StreamDecoder::new())
+            }
+            None => {}
+        }
+        self.has_begun |= !bytes.is_empty();
+        let Some(stream) = &mut self.stream else {
+            return self.file.write_all(bytes).map_err(no_room);
+        };
+        let mut rest = Buffer::from(bytes);
+        while !rest.is_empty() {
+            let batch = stream
+                .decode(&mut rest)
+                .map_err(|error| damaged("Arrow", error))?;
+            self.parts.extend(batch.iter().flat_map(parts));
+        }
+        Ok(())
     }
 
     /// Opens the file, which is whole now. Errors: `InvalidRequest` for another format, or a damaged one.
     pub(super) fn open(&mut self) -> Result<()> {
-        self.digest = half_of(std::mem::take(&mut self.sum).finalize().into());
+        if let Some(stream) = &mut self.stream {
+            return stream.finish().map_err(|error| damaged("Arrow", error));
+        }
+        self.digest = self
+            .sum
+            .take()
+            .map_or(0, |sum| half_of(sum.finalize().into()));
         let mut magic = Vec::new();
         self.file.rewind().map_err(no_room)?;
         let file = self.file.try_clone().map_err(no_room)?;
@@ -74,13 +106,10 @@ impl Spool {
         Ok(())
     }
 
-    /// The next piece and its bytes in memory; `None` until the file is whole, and at its end.
+    /// The next piece and its bytes in memory; `None` where more of the body is needed, and at its end.
     pub(super) fn piece(&mut self) -> Result<Option<(Piece, usize)>> {
-        let Some(batches) = &mut self.batches else {
-            return Ok(None);
-        };
         while self.parts.is_empty() {
-            let Some(batch) = batches.next() else {
+            let Some(batch) = self.batches.as_mut().and_then(Iterator::next) else {
                 return Ok(None);
             };
             self.parts = parts(&batch.map_err(|error| damaged("whole", error))?);
@@ -137,6 +166,36 @@ mod tests {
     use crate::files::Names;
 
     #[test]
+    fn arrow_stream_gives_rows_as_it_arrives_and_is_refused_where_it_breaks_off() {
+        let ids: ArrayRef = Arc::new(UInt64Array::from_iter_values(0..100));
+        let batch = RecordBatch::try_from_iter([("id", ids)]).expect("a batch");
+        let mut stream = StreamWriter::try_new(Vec::new(), &batch.schema()).expect("a stream");
+        for batch in [&batch, &batch.slice(0, 0), &batch] {
+            stream.write(batch).expect("written");
+        }
+        let stream = stream.into_inner().expect("whole");
+        for frame_bytes in [1, 7, stream.len()] {
+            // The end marker has 8 bytes, and is optional.
+            for (cut, expected) in [(0, (200, true)), (8, (200, true)), (50, (100, false))] {
+                let mut spool =
+                    Spool::new(Columns::new(Names::default(), false), false).expect("a file");
+                let mut n_rows = 0;
+                for frame in stream[..stream.len() - cut].chunks(frame_bytes) {
+                    spool.push(frame).expect("Arrow");
+                    while let Some((piece, _)) = spool.piece().expect("rows") {
+                        n_rows += piece.documents.len();
+                    }
+                }
+                assert_eq!(
+                    (n_rows, spool.open().is_ok()),
+                    expected,
+                    "frames of {frame_bytes}, {cut} cut"
+                );
+            }
+        }
+    }
+
+    #[test]
     fn batch_of_a_whole_file_is_cut_into_pieces_of_one_size() {
         let n_rows = 40_000;
         let ids: ArrayRef = Arc::new(UInt64Array::from_iter_values(0..n_rows));
@@ -145,7 +204,7 @@ mod tests {
         let batch = RecordBatch::try_from_iter([("id", ids), ("t", texts)]).expect("a batch");
         let mut file = StreamWriter::try_new(Vec::new(), &batch.schema()).expect("a file");
         file.write(&batch).expect("written");
-        let mut spool = Spool::new(Columns::new(Names::default(), false)).expect("a file");
+        let mut spool = Spool::new(Columns::new(Names::default(), false), true).expect("a file");
         spool
             .push(&file.into_inner().expect("whole"))
             .expect("kept");

@@ -50,6 +50,19 @@ pub(crate) struct Compactor {
     debt: AtomicU64,
     /// Merges that this node made by itself since somebody last asked for one.
     unasked: Mutex<Option<Earlier>>,
+    /// Number of [`MergePause`] guards.
+    pauses: AtomicU64,
+}
+
+/// A guard under which this node starts no merge of a namespace by itself.
+#[derive(Debug)]
+pub(super) struct MergePause(Arc<Namespace>);
+
+impl Drop for MergePause {
+    fn drop(&mut self) {
+        self.0.compactor.pauses.fetch_sub(1, Ordering::AcqRel);
+        self.0.consider_compaction(&self.0.view());
+    }
 }
 
 /// Merges that went before a request to merge, which finds nothing left to do.
@@ -125,13 +138,23 @@ impl Compactor {
 }
 
 impl Namespace {
+    pub(super) fn pause_merges(self: &Arc<Self>) -> MergePause {
+        self.compactor.pauses.fetch_add(1, Ordering::AcqRel);
+        MergePause(Arc::clone(self))
+    }
+
+    /// The merge that this node is to start by itself.
+    pub(super) fn due_merge(&self, view: &View) -> Option<Wanted> {
+        let due = view.due_merge(&self.shared.options.compaction);
+        due.filter(|_| self.compactor.pauses.load(Ordering::Acquire) == 0)
+    }
+
     /// Sees to it that segments of a view are merged where that is due, unless that is under way already.
     pub(super) fn consider_compaction(self: &Arc<Self>, view: &View) {
-        let compaction = &self.shared.options.compaction;
         if view.state.life != Life::Live || self.shared.shutdown.is_triggered() {
             return;
         }
-        if view.due_merge(compaction).is_some() {
+        if self.due_merge(view).is_some() {
             self.take_up(
                 |this| &this.compactor.chore,
                 |this| this.merge_in_turn().boxed(),
@@ -141,11 +164,10 @@ impl Namespace {
 
     /// As `consider_compaction`, for a view that somebody reads: whoever flushed it merges it first, unless he has died.
     pub(super) fn consider_compaction_later(self: &Arc<Self>, view: &View) {
-        let compaction = &self.shared.options.compaction;
         if self.compactor.chore.is_running() {
             return;
         }
-        match view.due_merge(compaction) {
+        match self.due_merge(view) {
             None => return,
             // Only who reads knows of it.
             Some(Wanted::Small) => {}
@@ -163,8 +185,7 @@ impl Namespace {
     /// Makes one merge, after other namespaces of this node; `true` where more may be due.
     async fn merge_in_turn(self: &Arc<Self>) -> bool {
         let shutdown = &self.shared.shutdown;
-        let compaction = &self.shared.options.compaction;
-        let Some(wanted) = self.view().due_merge(compaction) else {
+        let Some(wanted) = self.due_merge(&self.view()) else {
             // Done by somebody else meanwhile.
             return self.compactor.chore.end_step(false);
         };
@@ -197,8 +218,7 @@ impl Namespace {
             Err(error) => self.note_merge_failure(&error),
         }
         // What became due meanwhile is for the same task.
-        let is_over =
-            gone || shutdown.is_triggered() || self.view().due_merge(compaction).is_none();
+        let is_over = gone || shutdown.is_triggered() || self.due_merge(&self.view()).is_none();
         self.compactor.chore.end_step(!is_over)
     }
 

@@ -165,7 +165,7 @@ pub(super) async fn rows(
             let fetched = match attrs.is_empty() && !with_id {
                 true => Fetched::default(),
                 false => {
-                    let _work = work(source, &rows).await?;
+                    let _work = Box::pin(work(source, &rows)).await?;
                     from_segments(source, rows, &attrs, with_id).await?
                 }
             };
@@ -200,6 +200,9 @@ fn weight(
     winners: &[Winner],
     fetched: &Fetched,
 ) -> Result<u64> {
+    if query.is_bare() && !source.explains {
+        return Ok(size_of_val(winners) as u64);
+    }
     // What a computed value costs has no small bound.
     if winners.len() > WEIGHED_MAX || !query.compute.is_empty() {
         return Ok(u64::MAX);

@@ -7,7 +7,8 @@ use std::sync::Arc;
 
 use futures::future;
 
-use super::near::{Indexed, LOOKED_THROUGH_BYTES, Wanted, compare};
+use super::exact::{ROWS_LOOKED_UP_MAX, rerank};
+use super::near::{Indexed, LOOKED_THROUGH_BYTES, Wanted};
 use super::often::Work;
 use super::partial::{Found, Masks, PartialIndexes};
 use super::segment::Scanned;
@@ -16,7 +17,7 @@ use crate::runtime::ComputePool;
 use crate::segment::SegmentReader;
 use crate::types::AttrId;
 use crate::vector::ivf::{
-    Candidate, ClusterBytes, Clusters, Joint, Place, Search, Searched, deviations,
+    Candidate, Clusters, Joint, Matching, Place, Search, Searched, SlotFilter, deviations,
 };
 use crate::vector::rabitq::CodeQuery;
 
@@ -29,11 +30,17 @@ const PICKED_ONE_IN: usize = 32;
 /// indexes may take besides.
 const PARTIAL_ONE_IN: usize = 8;
 
+/// The share of that memory that slot filters may take.
+const SLOT_FILTERS_ONE_IN: u64 = 32;
+/// Rows that are marked in a slot filter in the time that one takes to be indexed.
+const MARKED_A_ROW: usize = 100;
+
 /// The joined codes of some segments.
 #[derive(Debug)]
 pub(in crate::namespace) struct Together {
     joint: Joint,
     partial: PartialIndexes<Joint>,
+    slot_filters: PartialIndexes<SlotFilter>,
     /// The hash of each segment's index file.
     members: Vec<u128>,
 }
@@ -53,17 +60,26 @@ enum Way {
     Partial(Arc<Joint>),
     /// By the code of each: there are few.
     LookUp,
-    /// By their codes in the clusters near the query.
+    /// By the slot filter that is kept of them.
+    Slots(Arc<SlotFilter>),
+    /// By a slot filter that is made for this search.
     Pick,
     /// By all codes of the clusters near the query.
     LookThrough,
 }
 
-/// A partial index to be made, of the rows that a filter leaves.
+/// A partial index or a slot filter to be made, of the rows that a filter leaves.
 #[derive(Debug)]
 pub(super) struct PartialBuild {
     together: Arc<Together>,
     masks: Masks,
+    kind: BuildKind,
+}
+
+#[derive(Debug)]
+enum BuildKind {
+    Index,
+    SlotFilter,
 }
 
 /// The joined codes that have those of a segment, and its place among the members.
@@ -71,7 +87,9 @@ pub(in crate::namespace) fn together(
     reader: &SegmentReader,
     attribute: AttrId,
 ) -> Option<(Arc<Together>, usize)> {
-    let found: Arc<Together> = reader.cache().codes(&key(reader, attribute))?;
+    let found: Arc<Together> = reader
+        .cache()
+        .codes((reader.shortcuts(), attribute.0), || key(reader, attribute))?;
     let hash = reader.segment().index.hash;
     let place = found.members.iter().position(|member| *member == hash)?;
     Some((found, place))
@@ -80,12 +98,15 @@ pub(in crate::namespace) fn together(
 /// Keeps the joined codes of some segments, and lets those of each go.
 pub(super) fn keep(joint: Joint, segments: &[SegmentReader], attribute: AttrId) {
     // Each segment leads to them, and counts its share.
-    let n_bytes = joint.memory_bytes() + joint.memory_bytes() / PARTIAL_ONE_IN as u64;
+    let n_bytes = joint.memory_bytes()
+        + joint.memory_bytes() / PARTIAL_ONE_IN as u64
+        + joint.memory_bytes() / SLOT_FILTERS_ONE_IN;
     let n_bytes = n_bytes / segments.len().max(1) as u64;
     let members = segments.iter().map(|reader| reader.segment().index.hash);
     let together = Arc::new(Together {
         joint,
         partial: PartialIndexes::default(),
+        slot_filters: PartialIndexes::default(),
         members: members.collect(),
     });
     for reader in segments {
@@ -102,7 +123,7 @@ fn key(reader: &SegmentReader, attribute: AttrId) -> Arc<str> {
 /// Takes those out of `indexed` that are joined with others.
 pub(super) fn take(indexed: &mut Vec<Indexed>, attribute: AttrId) -> Vec<Joined> {
     let mut joined: Vec<Joined> = Vec::new();
-    let mut apart: Vec<Indexed> = Vec::with_capacity(indexed.len());
+    let mut apart: Vec<Indexed> = Vec::new();
     for one in indexed.drain(..) {
         let found = together(&one.part.reader, attribute);
         let Some((together, place)) = found else {
@@ -142,6 +163,10 @@ pub(super) fn put_back(joined: &mut Vec<Joined>, indexed: &mut Vec<Indexed>) {
 
 /// Finds the nearest rows of segments that are joined. Errors: of the readers, naming the segment. Cancel safe.
 pub(super) async fn search(joined: Vec<Joined>, wanted: Wanted<'_>) -> Result<Vec<Scanned>> {
+    let joined = match <[Joined; 1]>::try_from(joined) {
+        Ok([only]) => return only.search(wanted).await,
+        Err(several) => several,
+    };
     let found = joined.into_iter().map(|joined| joined.search(wanted));
     let found = future::try_join_all(found).await?;
     Ok(found.into_iter().flatten().collect())
@@ -180,24 +205,32 @@ impl Joined {
         };
         let (compute, reader) = (Arc::clone(&first.part.compute), first.part.reader.clone());
         let search = Search::new(vec![searched], wanted.count);
-        let is_short = matches!(way, Way::Partial(_) | Way::LookThrough)
-            && n_bytes as u64 <= LOOKED_THROUGH_BYTES;
+        let is_short = match way {
+            Way::Partial(_) | Way::Slots(_) | Way::LookThrough => {
+                n_bytes as u64 <= LOOKED_THROUGH_BYTES
+            }
+            Way::LookUp => matching <= ROWS_LOOKED_UP_MAX,
+            Way::Pick => false,
+        };
         let work = move || {
+            let joint = &self.together.joint;
             let (found, n_bytes) = match way {
-                Way::Partial(index) => look_through(&index, search, None),
+                Way::Partial(index) => index.scan(search, Matching::All),
+                Way::Slots(filter) => joint.scan(search, Matching::Slots(&filter)),
                 Way::LookUp => self.look_up(search),
-                Way::Pick => self.pick(search),
+                Way::Pick => {
+                    joint.scan(search, Matching::Slots(&slot_filter(joint, &self.masks())))
+                }
                 Way::LookThrough => self.look_through(search),
             };
             (self.of_segments(found), n_bytes, self.segments)
         };
-        let (found, n_bytes, segments) = match is_short {
-            true => compute.run_sized(0, work).await?,
-            false => compute.run(work).await?,
-        };
+        let (found, n_bytes, segments) = compute
+            .run_sized(if is_short { 0 } else { u64::MAX }, work)
+            .await?;
         reader.count_codes(n_bytes as u64);
         let segments: Vec<Indexed> = segments.into_iter().map(|(_, one)| one).collect();
-        compare(&segments, found, wanted).await
+        rerank(&segments, found, wanted).await
     }
 
     /// Chooses a way to the `wanted` nearest rows. Notes a filter that comes so often that an index of its rows pays.
@@ -207,25 +240,39 @@ impl Joined {
             let masks = self.masks();
             match self.together.partial.find(&masks, matching) {
                 Found::Index(index) => return Way::Partial(index),
-                Found::Due => self.note_partial(masks),
+                Found::Due => self.note_build(masks, BuildKind::Index),
                 Found::Nothing => {}
             }
         }
         let near = clusters.clusters_near_matching(wanted, matching, missed);
         if matching <= wanted.max(ROWS_A_CLUSTER * near) {
-            Way::LookUp
-        } else if matching <= clusters.rows() / PICKED_ONE_IN {
+            return Way::LookUp;
+        }
+        if 4 * matching < 3 * clusters.rows() {
+            let masks = self.masks();
+            match self
+                .together
+                .slot_filters
+                .find(&masks, matching / MARKED_A_ROW)
+            {
+                Found::Index(filter) => return Way::Slots(filter),
+                Found::Due => self.note_build(masks, BuildKind::SlotFilter),
+                Found::Nothing => {}
+            }
+        }
+        if matching <= clusters.rows() / PICKED_ONE_IN {
             Way::Pick
         } else {
             Way::LookThrough
         }
     }
 
-    fn note_partial(&self, masks: Masks) {
+    fn note_build(&self, masks: Masks, kind: BuildKind) {
         if let Some((_, first)) = self.segments.first() {
             first.part.often.note(Work::Build(PartialBuild {
                 together: Arc::clone(&self.together),
                 masks,
+                kind,
             }));
         }
     }
@@ -246,26 +293,15 @@ impl Joined {
             let (member, row) = joint.row(number);
             live[member].is_some_and(|live| live.contains(row as usize))
         };
-        let matches: &dyn Fn(u32) -> bool = &matches;
         // Numbers of rows do not tell: some may have no vector.
         let is_whole = |(_, one): &(usize, Indexed)| one.matching == one.part.live.len();
         let all = self.segments.len() == live.len() && self.segments.iter().all(is_whole);
-        let matches = (!all).then_some(matches);
-        look_through(joint, search, matches)
-    }
-
-    /// Looks at the codes of rows that match in the clusters near the query.
-    fn pick(&self, mut search: Search) -> (Vec<Candidate>, usize) {
-        let joint = &self.together.joint;
-        let mut slots = vec![0; joint.clusters().rows().div_ceil(64)];
-        for Place { slot, .. } in places(joint, &self.masks()) {
-            slots[slot as usize / 64] |= 1 << (slot % 64);
-        }
-        let mut n_rows = 0;
-        while let Some(near) = search.clusters_in_memory() {
-            n_rows += search.pick(&near, &slots, |cluster| joint.bytes(cluster));
-        }
-        (search.finish(), n_rows * joint.clusters().row_bytes())
+        let matches = if all {
+            Matching::All
+        } else {
+            Matching::Rows(&matches)
+        };
+        joint.scan(search, matches)
     }
 
     /// The rows that match, by segment.
@@ -279,7 +315,7 @@ impl Joined {
     /// Looks at the code of each row that matches.
     fn look_up(&self, mut search: Search) -> (Vec<Candidate>, usize) {
         let joint = &self.together.joint;
-        let mut places: Vec<Place> = places(joint, &self.masks());
+        let mut places: Vec<Place> = places(joint, &self.masks()).collect();
         let n_bytes = places.len() * joint.clusters().row_bytes();
         joint.clusters().by_cluster(&mut places, |cluster, places| {
             search.look_at(0, cluster, places, joint.bytes(cluster).codes);
@@ -306,50 +342,54 @@ impl Joined {
 }
 
 impl PartialBuild {
-    /// Makes the index, and keeps it beside the joined codes. Errors: of the pool.
+    /// Makes it, and keeps it beside the joined codes. Errors: of the pool.
     pub(super) async fn run(self, compute: &ComputePool) -> Result<()> {
         let make = move || {
-            let joint = &self.together.joint;
-            let index = joint.partial(&mut places(joint, &self.masks));
-            let most_bytes = joint.memory_bytes() / PARTIAL_ONE_IN as u64;
-            let n_bytes = index.memory_bytes();
-            self.together
-                .partial
-                .keep(&self.masks, index, n_bytes, most_bytes);
+            let (
+                Together {
+                    joint,
+                    partial,
+                    slot_filters,
+                    ..
+                },
+                masks,
+            ) = (&*self.together, &self.masks);
+            match self.kind {
+                BuildKind::Index => {
+                    let index = joint.partial(&mut places(joint, masks).collect::<Vec<_>>());
+                    let n_bytes = index.memory_bytes();
+                    partial.keep(
+                        masks,
+                        index,
+                        n_bytes,
+                        joint.memory_bytes() / PARTIAL_ONE_IN as u64,
+                    );
+                }
+                BuildKind::SlotFilter => {
+                    let filter = slot_filter(joint, masks);
+                    let n_bytes = filter.memory_bytes();
+                    slot_filters.keep(
+                        masks,
+                        filter,
+                        n_bytes,
+                        joint.memory_bytes() / SLOT_FILTERS_ONE_IN,
+                    );
+                }
+            }
         };
         compute.run_background(make).await
     }
 }
 
 /// Places of the rows in some masks.
-fn places(joint: &Joint, masks: &Masks) -> Vec<Place> {
-    let places = masks.iter().flat_map(|(member, mask)| {
+fn places(joint: &Joint, masks: &Masks) -> impl Iterator<Item = Place> {
+    masks.iter().flat_map(|(member, mask)| {
         // A segment has fewer rows than a u32 counts.
         let numbers = mask.iter().map(|row| joint.number(*member, row as u32));
         numbers.filter_map(|number| joint.slots().place(number))
-    });
-    places.collect()
+    })
 }
 
-/// Looks through the clusters near a query; gives also the bytes of codes that were looked at.
-fn look_through(
-    joint: &Joint,
-    mut search: Search,
-    matches: Option<&dyn Fn(u32) -> bool>,
-) -> (Vec<Candidate>, usize) {
-    let mut n_bytes = 0;
-    while let Some(near) = search.clusters_in_memory() {
-        let mut next = near.iter().skip(1);
-        for near in &near {
-            if let Some(next) = next.next() {
-                search.expect(next, joint.bytes(next.cluster as usize).scan);
-            }
-            if search.may_improve(near) {
-                let bytes: ClusterBytes<'_> = joint.bytes(near.cluster as usize);
-                n_bytes += bytes.scan.len();
-                search.look(near, &bytes, matches);
-            }
-        }
-    }
-    (search.finish(), n_bytes)
+fn slot_filter(joint: &Joint, masks: &Masks) -> SlotFilter {
+    SlotFilter::new(joint.clusters(), places(joint, masks))
 }

@@ -23,7 +23,7 @@ const JOINED_A_ROW: usize = 8;
 
 /// Rows of a segment from which on it is joined by itself: its clusters in memory are smaller than those that are stored, which
 /// halves the time of a search.
-const ROWS_ALONE: usize = 1 << 16;
+const ROWS_ALONE: usize = 1 << 13;
 
 /// Segments whose codes are to be joined.
 #[derive(Debug)]
@@ -103,7 +103,7 @@ impl Source for Held {
 }
 
 impl Group {
-    /// Joins the codes, and lets those of each segment go. Does nothing where memory has no room for them.
+    /// Joins the codes, evicts those of each segment, and loads the full vectors. Does nothing where memory has no room for them.
     ///
     /// Clusters that a server found before are taken from the bucket, and new ones left there.
     ///
@@ -145,7 +145,7 @@ impl Group {
             });
         }
         // There are two of each code until those of the segments go.
-        let _work = first.cache().reserve_work(all).await?;
+        let work = first.cache().reserve_work(all).await?;
         let key = path::joined(id, attribute);
         let known = known(&*shared.bucket, &key).await;
         let clusters = Arc::clone(clusters);
@@ -176,6 +176,10 @@ impl Group {
         joined::keep(joint, &segments, attribute);
         if let Some(found) = found {
             shared.bucket.put(&key, found.into()).await?;
+        }
+        drop(work);
+        for reader in &segments {
+            reader.load_vectors(attribute).await?;
         }
         Ok(())
     }
@@ -244,7 +248,7 @@ mod tests {
     fn segments_are_joined_with_others_large_ones_also_alone_and_joined_ones_once_many_rows_are_new()
      {
         for (segments, rows, new, expected) in [
-            (1, 12_000, 12_000, false),
+            (1, 5_000, 5_000, false),
             (1, 100_000, 100_000, true),
             (2, 200, 200, true),
             (2, 90_000, 10_000, true),

@@ -83,19 +83,18 @@ pub(super) async fn merge_nearest(
     segments: Vec<Scanned>,
 ) -> Result<Found> {
     let tail = tail.into_sorted();
-    let mut candidates: Vec<(f64, usize, u32)> = Vec::new();
+    let mut candidates: Vec<(f64, usize, u32)> = Vec::with_capacity(2 * query.wanted());
     for segment in segments {
         if let Scanned::Nearest { number, best, .. } = segment {
-            let best = best.into_sorted().into_iter();
-            candidates.extend(best.map(|(dist, row)| (dist, number, row)));
+            // Adding zero turns -0.0 into 0.0.
+            candidates.extend(
+                best.into_iter()
+                    .map(|(dist, row)| (dist + 0.0, number, row)),
+            );
         }
     }
     if let Some(farthest) = farthest(query.wanted(), &tail, &candidates) {
         candidates.retain(|(dist, ..)| dist.total_cmp(&farthest).is_le());
-    }
-    let mut rows: BTreeMap<usize, Vec<u32>> = BTreeMap::new();
-    for (_, number, row) in &candidates {
-        rows.entry(*number).or_default().push(*row);
     }
     // Where every candidate is in the answer, its attributes come along.
     let whole = query.offset == 0 && candidates.len() <= query.limit;
@@ -103,16 +102,17 @@ pub(super) async fn merge_nearest(
         true => fetch::wanted(query).attrs(),
         false => Vec::new(),
     };
-    let fetched = fetch::with_ids(source, rows, &attrs).await?;
-    let mut best: TopK<(DocId, Place), f64> = TopK::new(query.wanted());
-    for (dist, tie) in tail {
-        best.push(dist, tie);
-    }
-    for (dist, segment, row) in candidates {
-        let place = Place::Segment { segment, row };
-        best.push(dist, (fetched.id(segment, row)?, place));
-    }
-    let winners = best.into_sorted().into_iter();
+    let resident = attrs.is_empty().then(|| resident_ids(source, &candidates));
+    let (ids, fetched) = match resident.flatten() {
+        Some(ids) => (ids, Fetched::default()),
+        None => Box::pin(fetch_ids(source, &candidates, &attrs)).await?,
+    };
+    let (mut best, of_segments) = (tail, candidates.into_iter().zip(ids));
+    best.extend(
+        of_segments.map(|((dist, segment, row), id)| (dist, (id, Place::Segment { segment, row }))),
+    );
+    best.sort_unstable_by(|a, b| a.0.total_cmp(&b.0).then_with(|| a.1.cmp(&b.1)));
+    let winners = best.into_iter().take(query.wanted());
     let winners = winners.map(|(dist, (id, place))| Winner {
         place,
         id,
@@ -122,6 +122,35 @@ pub(super) async fn merge_nearest(
         true => Found::Whole(winners.collect(), fetched),
         false => Found::Ranked(winners.collect()),
     })
+}
+
+/// Finds the ids of candidates where all of them are in memory.
+fn resident_ids(source: &Source, candidates: &[(f64, usize, u32)]) -> Option<Vec<DocId>> {
+    let mut found = Vec::with_capacity(candidates.len());
+    for of_segment in candidates.chunk_by(|a, b| a.1 == b.1) {
+        let ids = source.segments.get(of_segment[0].1)?.resident_ids()?;
+        for (_, _, row) in of_segment {
+            found.push(ids.get(*row)?);
+        }
+    }
+    Some(found)
+}
+
+/// Reads the ids of candidates, and some attributes with them.
+async fn fetch_ids(
+    source: &Source,
+    candidates: &[(f64, usize, u32)],
+    attrs: &[AttrId],
+) -> Result<(Vec<DocId>, Fetched)> {
+    let mut rows: BTreeMap<usize, Vec<u32>> = BTreeMap::new();
+    for (_, segment, row) in candidates {
+        rows.entry(*segment).or_default().push(*row);
+    }
+    let fetched = fetch::with_ids(source, rows, attrs).await?;
+    let ids = candidates
+        .iter()
+        .map(|(_, segment, row)| fetched.id(*segment, *row));
+    Ok((ids.collect::<Result<_>>()?, fetched))
 }
 
 /// The distance of the last one that can win; `None` where there are no more than wanted.

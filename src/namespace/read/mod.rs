@@ -5,9 +5,12 @@
 //! `merge.rs`, `fetch.rs`; `text.rs` and `by_text.rs` are for scores of text, `totals.rs` for numbers over rows,
 //! `matching.rs` for writes by filter, `lost.rs` for objects that cannot be read; `plan.rs` tells without reading,
 //! `recall.rs` measures, `past.rs` finds older states.
+//!
+//! Rare branches are boxed: a future is as large as its largest branch, and every query moves it several times.
 
 mod by_text;
 mod choose;
+mod exact;
 mod explain;
 mod fetch;
 mod floor;
@@ -37,6 +40,7 @@ mod totals;
 mod unread;
 
 use std::collections::BTreeSet;
+use std::pin::pin;
 use std::sync::Arc;
 
 use futures::stream::{self, StreamExt, TryStreamExt};
@@ -88,18 +92,27 @@ pub(crate) type Early = Result<Answer<Answers>>;
 impl Namespace {
     /// Answers all questions of a request from one state, as fresh as it asks for. Errors and cancel safety: as `ask_of`.
     pub(crate) async fn ask(self: &Arc<Self>, request: &Questions) -> Result<Answer<Answers>> {
-        let newest = self.view_at(request.consistency);
         let (view, early) = match self.shared.bucket.kind() {
-            StoreKind::Http => {
-                let guess = self.view();
-                let early = self.ask_early(request, &guess);
-                let is_guess = |view: &Arc<View>| view.seq == guess.seq;
-                while_proving(newest, is_guess, early).await?
-            }
+            StoreKind::Http => Box::pin(self.ask_while_proving(request)).await?,
             // It answers sooner than a query is read.
-            StoreKind::Local | StoreKind::Memory => (newest.await?, None),
+            StoreKind::Local | StoreKind::Memory => {
+                (self.view_at(request.consistency).await?, None)
+            }
         };
-        self.ask_of(request, view, early.flatten()).await
+        self.ask_of(request, view, early).await
+    }
+
+    /// Finds a view that is fresh enough, and meanwhile the answer of the known one, which counts if they are the same.
+    async fn ask_while_proving(
+        self: &Arc<Self>,
+        request: &Questions,
+    ) -> Result<(Arc<View>, Option<Early>)> {
+        let guess = self.view();
+        let is_guess = |view: &Arc<View>| view.seq == guess.seq;
+        let early = pin!(self.ask_early(request, &guess));
+        let (view, early) =
+            while_proving(self.view_at(request.consistency), is_guess, early).await?;
+        Ok((view, early.flatten()))
     }
 
     /// Answers from a view that is not proven; `None` where it cannot be the one that is asked.
@@ -132,7 +145,7 @@ impl Namespace {
         view.note_read();
         self.consider_compaction_later(&view);
         if let Some(as_of) = request.as_of {
-            view = self.view_as_of(as_of, view).await?;
+            view = Box::pin(self.view_as_of(as_of, view)).await?;
         }
         let mut restarts = 0;
         // What a query that may be degraded does without. Each round restarts or leaves out one more.
@@ -155,7 +168,7 @@ impl Namespace {
                 true => {
                     let text = error.message().to_owned();
                     let last = error.duplicate();
-                    match self.gone(error).await? {
+                    match Box::pin(self.gone(error)).await? {
                         Gone::Lost(damage) => damage,
                         Gone::Replaced(newest) if request.as_of.is_some() => {
                             return Err(past::not_retained(&self.name, view.seq, newest.seq));
@@ -201,7 +214,7 @@ impl Namespace {
         }
         let live = match asked.left_out.is_empty() {
             true => self.live_rows(view).await?,
-            false => self.live_rows_without(view, asked.left_out).await?,
+            false => Box::pin(self.live_rows_without(view, asked.left_out)).await?,
         };
         let degraded = lost::degraded(view, asked.left_out);
         let n_left_out = degraded
@@ -217,7 +230,7 @@ impl Namespace {
             looked,
         } = match asked.request.explain {
             true => Answered {
-                found: vec![plan::of(&source, view.seq, asked.request, &bound).await?],
+                found: vec![Box::pin(plan::of(&source, view.seq, asked.request, &bound)).await?],
                 next: None,
                 looked: Looked::default(),
             },
@@ -277,20 +290,31 @@ impl Namespace {
         request: &Questions,
         bound: Vec<Bound>,
     ) -> Result<Answered<Vec<Found>>> {
-        let answers: Vec<_> = bound
-            .into_iter()
-            .map(|bound| self.answer(source, bound))
-            .collect();
-        let answers: Vec<Answered<Found>> = stream::iter(answers)
-            .buffered(QUESTIONS_AT_ONCE)
-            .try_collect()
-            .await?;
+        let answers: Vec<Answered<Found>> = match <[Bound; 1]>::try_from(bound) {
+            Ok([only]) => vec![self.answer(source, only).await?],
+            Err(several) => {
+                let answers: Vec<_> = several
+                    .into_iter()
+                    .map(|bound| self.answer(source, bound))
+                    .collect();
+                stream::iter(answers)
+                    .buffered(QUESTIONS_AT_ONCE)
+                    .try_collect()
+                    .await?
+            }
+        };
         let mut looked = Looked::default();
         let mut found = Vec::with_capacity(answers.len());
         let mut next = None;
         for (at, mut one) in answers.into_iter().enumerate() {
             if request.explain_rows {
-                explain::complete(source, at, &request.asks[at], &mut one.found).await?;
+                Box::pin(explain::complete(
+                    source,
+                    at,
+                    &request.asks[at],
+                    &mut one.found,
+                ))
+                .await?;
             }
             found.push(one.found);
             looked.add(one.looked);
@@ -321,8 +345,8 @@ impl Namespace {
                 }
                 answered.map(Found::Rows)
             }
-            Bound::Totals(plan) => totals::run(source, &plan).await?,
-            Bound::Recall(asked) => recall::run(source, &asked).await?,
+            Bound::Totals(plan) => Box::pin(totals::run(source, &plan)).await?,
+            Bound::Recall(asked) => Box::pin(recall::run(source, &asked)).await?,
         };
         let elapsed_ms = self.shared.clock.monotonic_ms().saturating_sub(began_ms);
         let seconds = elapsed_ms as f64 / 1_000.0;

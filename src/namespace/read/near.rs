@@ -3,34 +3,29 @@
 //! Codes leave the rows that may be among the nearest; the vectors of those are compared exactly, so that every distance of an
 //! answer is the true one.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
 use futures::future;
 use futures::stream::{self, StreamExt, TryStreamExt};
 
+use super::exact::{ROWS_LOOKED_UP_MAX, compare_part, rerank};
 use super::joined;
 use super::joining;
 use super::lost::of_segment;
 use super::often::{Index, Work};
-use super::segment::{self, Scanned, is_sparse};
+use super::segment::{self, Scanned};
 use super::source::Part;
 use crate::error::Result;
-use crate::filter::{RowMask, Verdict};
+use crate::filter::Verdict;
 use crate::format::segment::VectorClusters;
 use crate::namespace::SEGMENTS_AT_ONCE;
 use crate::query::bind::BoundQuery;
-use crate::segment::{ClusterCodes, Codes, ResidentCodes, VectorPiece};
+use crate::segment::{ClusterCodes, Codes, ResidentCodes};
 use crate::types::{AttrId, DistanceMetric};
-use crate::vector::ivf::{
-    Candidate, ClusterBytes, Clusters, Near, Place, Search, Searched, deviations,
-};
+use crate::vector::ivf::{ClusterBytes, Clusters, Near, Place, Search, Searched, deviations};
 use crate::vector::rabitq::CodeQuery;
-use crate::vector::{PreparedQuery, TopK};
 
-/// Few of the rows of a segment are read one by one, if they are no more than this.
-const ROWS_LOOKED_UP_MAX: usize = 2_048;
 /// Codes that are looked through on the spot, bytes: some 150 microseconds, not much more than two changes of threads cost.
 pub(super) const LOOKED_THROUGH_BYTES: u64 = 2 << 20;
 
@@ -56,10 +51,14 @@ pub(super) struct Indexed {
     /// Its codes, where they are in memory whole.
     pub(super) codes: Arc<ResidentCodes>,
     pub(super) matching: usize,
-    /// How they are found among its own.
-    pub(super) way: Way,
     /// Whether its codes are in memory all the same, joined with those of other segments.
     pub(super) is_joined: bool,
+}
+
+impl Indexed {
+    fn way(&self, wanted: Wanted<'_>) -> Way {
+        way(&self.clusters, self.matching, wanted.count)
+    }
 }
 
 /// Finds the nearest rows of segments. Errors: of the readers, naming the segment. Cancel safe.
@@ -68,16 +67,13 @@ pub(super) async fn scan(
     query: &BoundQuery,
     wanted: Wanted<'_>,
 ) -> Result<Vec<Scanned>> {
-    let opened = stream::iter(parts).map(|(part, verdict)| open(part, verdict, query, wanted));
-    let mut opened = opened.buffered(SEGMENTS_AT_ONCE);
-    let (mut indexed, mut compared): (Vec<Indexed>, Vec<Part>) = Default::default();
-    while let Some((part, clusters)) = opened.try_next().await? {
+    let (mut indexed, mut compared) = (Vec::with_capacity(parts.len()), Vec::new());
+    for (part, clusters) in open_all(parts, query, wanted).await? {
         let matching = part.live.count();
         match clusters {
             None => compared.push(part),
             Some(clusters) => indexed.push(Indexed {
                 codes: part.reader.resident_codes(wanted.attribute),
-                way: way(&clusters, matching, wanted.count),
                 part,
                 clusters,
                 matching,
@@ -85,12 +81,28 @@ pub(super) async fn scan(
             }),
         }
     }
-    drop(opened);
     let mut joined = joined::take(&mut indexed, wanted.attribute);
     joining::note(&indexed, &joined, wanted.attribute);
     joined::put_back(&mut joined, &mut indexed);
+    if indexed.is_empty() && compared.is_empty() {
+        return joined::search(joined, wanted).await;
+    }
+    // Boxed: its state is large, and would be copied with that of every search.
+    let apart = Box::pin(search_apart(indexed, compared, wanted));
+    let (mut found, of_joined) =
+        future::try_join(apart, Box::pin(joined::search(joined, wanted))).await?;
+    found.extend(of_joined);
+    Ok(found)
+}
+
+/// Searches segments that are not joined: by their own codes, or by comparing all vectors.
+async fn search_apart(
+    indexed: Vec<Indexed>,
+    mut compared: Vec<Part>,
+    wanted: Wanted<'_>,
+) -> Result<Vec<Scanned>> {
     // Joined codes cost less than vectors, however few match; those of one segment do not.
-    let is_compared = |one: &Indexed| one.way == Way::Compare;
+    let is_compared = |one: &Indexed| one.way(wanted) == Way::Compare;
     let (few, indexed): (Vec<Indexed>, Vec<Indexed>) = indexed.into_iter().partition(is_compared);
     compared.extend(few.into_iter().map(|one| one.part));
     let compared =
@@ -98,13 +110,9 @@ pub(super) async fn scan(
     let compared = compared
         .buffered(SEGMENTS_AT_ONCE)
         .try_collect::<Vec<Scanned>>();
-    let (mut compared, found, of_joined) = future::try_join3(
-        compared,
-        search_readable(indexed, wanted),
-        joined::search(joined, wanted),
-    )
-    .await?;
-    compared.extend(found.into_iter().chain(of_joined));
+    let (mut compared, found) =
+        future::try_join(compared, search_readable(indexed, wanted)).await?;
+    compared.extend(found);
     Ok(compared)
 }
 
@@ -128,6 +136,36 @@ pub(super) fn way(clusters: &VectorClusters, matching: usize, wanted: usize) -> 
         true => Way::LookUp,
         false => Way::LookThrough,
     }
+}
+
+/// Opens segments concurrently, in their order; those that need no reading take no future.
+async fn open_all(
+    parts: Vec<(Part, Verdict)>,
+    query: &BoundQuery,
+    wanted: Wanted<'_>,
+) -> Result<Vec<(Part, Option<Arc<VectorClusters>>)>> {
+    let (mut opened, mut cold) = (Vec::with_capacity(parts.len()), Vec::new());
+    for (part, verdict) in parts {
+        let is_plain = verdict == Verdict::Always && !wanted.exact;
+        match is_plain
+            .then(|| part.reader.cached_clusters(wanted.attribute))
+            .flatten()
+        {
+            Some(clusters) => opened.push((part, Some(clusters))),
+            None => cold.push((part, verdict)),
+        }
+    }
+    if !cold.is_empty() {
+        let cold =
+            stream::iter(cold).map(|(part, verdict)| Box::pin(open(part, verdict, query, wanted)));
+        opened.extend(
+            cold.buffered(SEGMENTS_AT_ONCE)
+                .try_collect::<Vec<_>>()
+                .await?,
+        );
+        opened.sort_unstable_by_key(|(part, _)| part.number);
+    }
+    Ok(opened)
 }
 
 /// Leaves out the rows of a segment that do not match, and opens its clusters.
@@ -177,15 +215,6 @@ async fn search_readable(mut indexed: Vec<Indexed>, wanted: Wanted<'_>) -> Resul
     Ok(found)
 }
 
-async fn compare_part(part: &Part, wanted: Wanted<'_>) -> Result<Scanned> {
-    let best = compare_all(part, wanted).await;
-    Ok(Scanned::Nearest {
-        number: part.number,
-        best: best.map_err(|error| of_segment(error, part.reader.segment()))?,
-        by_codes: false,
-    })
-}
-
 async fn search(indexed: &Arc<[Indexed]>, wanted: Wanted<'_>) -> Result<Vec<Scanned>> {
     let clusters = indexed.iter().map(|one| &*one.clusters.clusters);
     let vector = Clusters::query(clusters, wanted.vector);
@@ -203,7 +232,7 @@ async fn search(indexed: &Arc<[Indexed]>, wanted: Wanted<'_>) -> Result<Vec<Scan
     // Bytes of codes that were read of each.
     let mut read = vec![0; indexed.len()];
     for (index, one) in (0..).zip(indexed.iter()) {
-        if one.way == Way::LookUp {
+        if one.way(wanted) == Way::LookUp {
             read[index as usize] = look_up(&mut search, index, one, wanted.attribute)
                 .await
                 .map_err(|error| of_segment(error, one.part.reader.segment()))?;
@@ -228,7 +257,7 @@ async fn search(indexed: &Arc<[Indexed]>, wanted: Wanted<'_>) -> Result<Vec<Scan
         }
     }
     note_read(indexed, &read, wanted.attribute);
-    compare(indexed, search.finish(), wanted).await
+    rerank(indexed, search.finish(), wanted).await
 }
 
 /// Counts the codes that a search read of each segment, and notes those that are searched often.
@@ -331,10 +360,10 @@ async fn look_through(
             resident.or_else(|| fetched.next().map(ClusterCodes::as_codes))
         });
         let codes: Vec<Option<Codes<'_>>> = codes.collect();
-        let mut next = near.iter().zip(&codes).skip(1);
+        let mut next = codes.iter().skip(1);
         for (near, codes) in near.iter().zip(&codes) {
-            if let Some((near, Some(codes))) = next.next() {
-                search.expect(near, codes.scan);
+            if let Some(Some(codes)) = next.next() {
+                ClusterBytes::prefetch(codes.scan);
             }
             if let Some(codes) = codes {
                 look_at(&mut search, &all[near.index as usize], near, *codes);
@@ -387,128 +416,4 @@ fn look_at(search: &mut Search, indexed: &Indexed, near: &Near, codes: Codes<'_>
     let matches = |row| live.contains(row as usize);
     let matches: &dyn Fn(u32) -> bool = &matches;
     search.look(near, &bytes, (!all).then_some(matches));
-}
-
-/// The nearest of all matching rows, by distance, then row.
-async fn compare_all(part: &Part, wanted: Wanted<'_>) -> Result<TopK<u32, f64>> {
-    let (mask, k) = (&part.live, wanted.count);
-    let query = PreparedQuery::new(wanted.metric, wanted.vector);
-    let n_rows = mask.count();
-    if n_rows <= ROWS_LOOKED_UP_MAX && is_sparse(n_rows, mask.len()) {
-        // A segment has fewer rows than a u32 counts.
-        let rows: Vec<u32> = mask.iter().map(|row| row as u32).collect();
-        return compare_rows(part, &query, wanted, &rows).await;
-    }
-    let mut best = TopK::new(k);
-    let rows = Arc::clone(mask);
-    let each = move |pieces: &[VectorPiece]| {
-        let mut best = TopK::new(k);
-        for piece in pieces {
-            nearest_of(&query, piece, &rows, &mut best);
-        }
-        Ok(best)
-    };
-    let reader = &part.reader;
-    let windows = reader.vectors(
-        wanted.attribute,
-        wanted.vector.len(),
-        mask,
-        &part.scan,
-        each,
-    );
-    let mut windows = windows.await?;
-    while let Some(window) = windows.try_next().await? {
-        best.merge(window);
-    }
-    Ok(best)
-}
-
-fn nearest_of(
-    query: &PreparedQuery,
-    piece: &VectorPiece,
-    mask: &RowMask,
-    best: &mut TopK<u32, f64>,
-) {
-    let dims = query.dims();
-    let vectors = piece.vectors();
-    let n_vectors = vectors.len() / dims.max(1);
-    let rows = piece.rows().filter(|row| mask.contains(*row as usize));
-    let wanted: Vec<(u32, usize)> = rows
-        .filter_map(|row| Some((row, piece.at(row)?)))
-        .filter(|(_, at)| *at < n_vectors)
-        .collect();
-    let vector = |at: usize| &vectors[at * dims..(at + 1) * dims];
-    let mut offer = |row: u32, distance: f64| {
-        // An equal distance may still win by its row.
-        if distance <= best.threshold() {
-            best.push(distance, row);
-        }
-    };
-    if is_sparse(wanted.len(), n_vectors) {
-        for (row, at) in wanted {
-            offer(row, query.finite_distance(vector(at)));
-        }
-        return;
-    }
-    let mut distances = vec![0.0; n_vectors];
-    query.distances(&vectors[..n_vectors * dims], &mut distances);
-    for (row, at) in wanted {
-        offer(row, query.finite(distances[at], vector(at)));
-    }
-}
-
-/// Compares the vectors of the rows that codes chose.
-pub(super) async fn compare(
-    indexed: &[Indexed],
-    chosen: Vec<Candidate>,
-    wanted: Wanted<'_>,
-) -> Result<Vec<Scanned>> {
-    let mut rows: BTreeMap<usize, Vec<u32>> = BTreeMap::new();
-    for candidate in chosen {
-        rows.entry(candidate.index as usize)
-            .or_default()
-            .push(candidate.row);
-    }
-    let query = PreparedQuery::new(wanted.metric, wanted.vector);
-    let compared = rows.into_iter().map(|(index, mut rows)| {
-        let (part, query) = (&indexed[index].part, query.clone());
-        async move {
-            rows.sort_unstable();
-            let best = compare_rows(part, &query, wanted, &rows).await;
-            let best = best.map_err(|error| of_segment(error, part.reader.segment()))?;
-            Ok(Scanned::Nearest {
-                number: part.number,
-                best,
-                by_codes: true,
-            })
-        }
-    });
-    future::try_join_all(compared).await
-}
-
-/// The nearest of some rows, ascending, by their vectors.
-async fn compare_rows(
-    part: &Part,
-    query: &PreparedQuery,
-    wanted: Wanted<'_>,
-    rows: &[u32],
-) -> Result<TopK<u32, f64>> {
-    let (reader, attribute) = (&part.reader, wanted.attribute);
-    let vectors = reader.row_vectors(attribute, rows);
-    let (vectors, ()) = future::join(vectors, reader.expect_ids_of(rows)).await;
-    let vectors = match part.or_documents(vectors)? {
-        Some(vectors) => vectors,
-        None => reader.row_vectors_by_blocks(attribute, rows).await?,
-    };
-    let (n_bytes, query, count) = (vectors.bytes(), query.clone(), wanted.count);
-    let compare = move || {
-        let mut best = TopK::new(count);
-        vectors.for_each(|row, vector| {
-            if vector.len() == query.dims() {
-                best.push(query.finite_distance(vector), row);
-            }
-        });
-        best
-    };
-    part.compute.run_sized(n_bytes, compare).await
 }

@@ -9,8 +9,8 @@ use crate::filter::RowMask;
 
 /// Filters that are remembered at most.
 const FILTERS_MAX: usize = 64;
-/// Rows of an index that take as long to encode as a search without it takes longer.
-const ROWS_A_SEARCH: usize = 1_000;
+/// Rows of an index that each search with its filter pays for.
+const ROWS_A_SEARCH: usize = 250;
 
 /// The rows that match a filter, by segment: its place among the joined ones, and a mask. As long as a filter and the live rows stay
 /// the same, the masks are the same ones.

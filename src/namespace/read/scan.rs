@@ -1,6 +1,7 @@
 //! Answering a bound query: the tail and the segments are scanned at the same time, the best of each
 //! merged, and the attributes of the winners fetched.
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use futures::future;
@@ -75,10 +76,7 @@ pub(super) fn divided(
             worth.then_some((part, verdict))
         })
         .collect();
-    source::divide(
-        source.cache.scan_bytes(),
-        parts.iter_mut().map(|(part, _)| part),
-    );
+    source::divide(source.scan_bytes, parts.iter_mut().map(|(part, _)| part));
     let in_segments: u64 = parts.iter().map(|(part, _)| part.live.count() as u64).sum();
     let in_tail: usize = source.tail.chunks.iter().map(|chunk| chunk.len()).sum();
     let looked = Looked {
@@ -95,8 +93,11 @@ pub(super) fn divided(
 pub(super) async fn run(source: &Source, query: &Arc<BoundQuery>) -> Result<Answered<Vec<Row>>> {
     let source = &source.with_texts(query).await?;
     let (parts, mut looked) = divided(source, query.filter.as_ref());
-    let segments = scan_segments(parts, query);
-    let (tail, segments) = future::try_join(tail::scan(source, query), segments).await?;
+    let (tail, segments) = future::try_join(
+        pin!(tail::scan(source, query)),
+        pin!(scan_segments(parts, query)),
+    )
+    .await?;
     looked.by_codes = segments.iter().any(Scanned::is_by_codes);
     let (found, next) = match (tail, segments) {
         (tail::Partial::Nearest(tail), segments) => {

@@ -22,7 +22,6 @@ use crate::rows::{self, sparse::Entry};
 use crate::segment::{BatchRows, SegmentBatch};
 use crate::store::cache::Purpose;
 use crate::types::AttrId;
-use crate::vector::TopK;
 
 /// How often more rows are looked at in the order wanted, and how many more, before the filter goes first after all.
 const SCANS_MAX: usize = 3;
@@ -34,10 +33,10 @@ const SPARSE_ONE_IN: usize = 8;
 /// The best rows of one segment.
 #[derive(Debug)]
 pub(super) enum Scanned {
-    /// By distance, then row.
+    /// Distances and rows, in any order.
     Nearest {
         number: usize,
-        best: TopK<u32, f64>,
+        best: Vec<(f64, u32)>,
         /// Whether codes chose them.
         by_codes: bool,
     },
@@ -73,9 +72,8 @@ pub(super) async fn matching_part(
     let Some(filter) = query.filter.as_ref().filter(|_| verdict != Verdict::Always) else {
         return Ok(part);
     };
-    let choice = choose(&part, filter, Wanted::Rows(query), part.plan).await?;
-    if let Some(rest) = part.narrow(filter, choice.ahead()).await? {
-        part.live = Arc::new(matching(&part, &rest).await?);
+    if let Some(rest) = part.narrow(filter, &[]).await? {
+        part.live = Arc::new(Box::pin(matching(&part, &rest)).await?);
     }
     Ok(part)
 }

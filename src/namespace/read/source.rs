@@ -43,6 +43,8 @@ pub(crate) struct Source {
     pub(super) often: Arc<Often>,
     /// What scores of text need, once it was looked up.
     pub(super) texts: Option<Arc<Texts>>,
+    /// Bytes that its scans may bring into the cache.
+    pub(super) scan_bytes: u64,
     /// Whether rows tell how they came into the answer.
     pub(super) explains: bool,
 }
@@ -100,6 +102,7 @@ impl Source {
             unread: Arc::default(),
             often: Arc::default(),
             texts: None,
+            scan_bytes: shared.cache.scan_bytes(),
             explains: false,
         }
     }
@@ -126,7 +129,7 @@ impl Source {
     pub(super) async fn with_texts(&self, query: &BoundQuery) -> Result<Self> {
         let texts = match query.texts.is_empty() {
             true => None,
-            false => Some(Arc::new(Texts::open(self, &query.texts).await?)),
+            false => Some(Arc::new(Box::pin(Texts::open(self, &query.texts)).await?)),
         };
         Ok(Self {
             texts,
@@ -134,11 +137,12 @@ impl Source {
         })
     }
 
-    /// The same, read behind what somebody waits for.
+    /// The same, read at low priority and past the cache: no query needs the blocks of a sampled exact search.
     pub(super) fn in_background(&self) -> Self {
         let segments = self.segments.iter().map(SegmentReader::in_background);
         Self {
             segments: segments.collect(),
+            scan_bytes: 0,
             ..self.clone()
         }
     }
@@ -151,7 +155,7 @@ impl Source {
                 number,
                 reader: reader.clone(),
                 live: Arc::clone(live),
-                scan: Purpose::Scan(ScanShare::new(self.cache.scan_bytes())),
+                scan: Purpose::Scan(ScanShare::new(self.scan_bytes)),
                 plan: self.plan,
                 missed: self.missed,
                 floor: Arc::clone(&self.floor),
@@ -226,7 +230,7 @@ impl Part {
         let fetch = async {
             match ahead {
                 [] => Ok(()),
-                ahead => reader.fetch_ahead(ahead, scan).await,
+                ahead => Box::pin(reader.fetch_ahead(ahead, scan)).await,
             }
         };
         let read = future::try_join(reader.select(filter, scan), fetch).await;

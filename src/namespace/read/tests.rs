@@ -229,6 +229,7 @@ impl World {
             unread: Arc::default(),
             often: Arc::default(),
             texts: None,
+            scan_bytes: u64::MAX,
             explains: false,
         };
         Self {
@@ -269,6 +270,7 @@ impl World {
             unread: Arc::default(),
             often: Arc::default(),
             texts: None,
+            scan_bytes: u64::MAX,
             explains: false,
         }
     }

@@ -247,6 +247,55 @@ async fn segments_of_one_merge_share_clusters_and_come_to_be_searched_as_one() {
     }
 }
 
+#[tokio::test]
+async fn resident_vectors_of_every_width_give_the_same_answers_without_a_read() {
+    for (element, rows) in [("f32", 3_000), ("f16", 5_000), ("i8", 9_000)] {
+        let bucket = memory();
+        let engine = engine_on(Arc::new(Counting::new(Arc::clone(&bucket))), 1);
+        // Rows without a vector come first, so that rows and vectors are numbered differently.
+        tools::write(
+            &engine,
+            upsert_json(&(0..70).map(|id| json!({"id": id})).collect(), None),
+        )
+        .await;
+        let halved = |id, version| vector(id, version).into_iter().map(|x| x / 2);
+        let documents =
+            (70..rows).map(|id| json!({"id": id, "vector": halved(id, 0).collect::<Vec<_>>()}));
+        let mut batch = upsert_json(&documents.collect(), Some(DistanceMetric::EuclideanSquared));
+        batch.schema = Some(schema(&[("vector", &format!("[{DIMS}]{element}"))]));
+        tools::write(&engine, batch).await;
+        tools::flush(&engine).await;
+        let view = view(&engine).await;
+        let (reader, attribute) = (&view.segments[0], view.schema.vectors()[0].1.id);
+        let clusters = reader
+            .clusters(attribute, DistanceMetric::EuclideanSquared)
+            .await;
+        let clusters = clusters.expect("it is whole").expect("an index");
+        reader
+            .load_codes(attribute, &clusters)
+            .await
+            .expect("codes");
+        reader.load_ids().await.expect("ids");
+        reader.load_vectors(attribute).await.expect("vectors");
+        let cold = engine_on(bucket, 2);
+        for id in [100, 1_234, rows - 1] {
+            let mut query = nearest(
+                numbers(halved(id, 7).map(|x| x as f64)),
+                false,
+                everything(),
+            );
+            query.consistency = Consistency::Eventual {
+                max_staleness_seconds: 60,
+            };
+            let reply = engine.query(&name(), query.clone()).await.expect("a reply");
+            assert_eq!(reply.rows, ask(&cold, query).await, "{element}");
+            assert_eq!(reply.coverage.store_gets, 0, "{element}");
+        }
+        engine.evict(&name()).await.expect("evicted");
+        assert!(reader.resident_vectors(attribute).is_none());
+    }
+}
+
 /// Searches until the codes of all segments are joined, which happens behind the answers, once they are in memory.
 async fn join(engine: &Engine) {
     let view = view(engine).await;

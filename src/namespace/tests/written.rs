@@ -11,7 +11,7 @@ use crate::store::cache::Purpose;
 use crate::types::{AttrId, WalSeq};
 
 /// The documents of all segments, each with the log position of its last write.
-async fn positions(engine: &Engine) -> Vec<(DocId, Value)> {
+pub(super) async fn positions(engine: &Engine) -> Vec<(DocId, Value)> {
     let mut found = Vec::new();
     for reader in view(engine).await.segments.iter() {
         let read = reader.columns(&[AttrId::SEQ], true, None, &Purpose::Rows, Ok);

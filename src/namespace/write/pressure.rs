@@ -45,10 +45,9 @@ fn crowding_ms(n_small: usize, max_segments: usize) -> u64 {
 impl Namespace {
     /// How long a write waits for merges, milliseconds.
     fn wait_for_merges_ms(&self) -> u64 {
-        let (view, compaction) = (self.view(), &self.shared.options.compaction);
+        let view = self.view();
         let n_segments = view.state.segments.len();
-        if crowding_ms(n_segments, MAX_SEGMENTS_LEAST) == 0 || view.due_merge(compaction).is_none()
-        {
+        if crowding_ms(n_segments, MAX_SEGMENTS_LEAST) == 0 || self.due_merge(&view).is_none() {
             return 0;
         }
         let policy = self.merge_policy(&view.state);

@@ -1,81 +1,142 @@
 //! What was made of files and is kept beside their blocks: footers, and what filters select. Bounded in bytes; what was used
 //! least recently goes first.
 
-use std::any::Any;
-use std::collections::BTreeMap;
+use std::any::{Any, TypeId};
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Bound;
-use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
-
-type Value = Arc<dyn Any + Send + Sync>;
 
 /// Decoded values by the path of the object they were read from: no path is written with two contents.
 pub(super) struct Decoded {
     capacity_bytes: u64,
+    /// Logical time: even at each use of the table, and odd for uses by a shortcut in between.
+    clock: AtomicU64,
     table: Mutex<Table>,
+}
+
+/// Eviction class of a value.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Priority {
+    /// Evicted before any other, however recently it was used.
+    Low,
+    /// Evicted by recency.
+    Normal,
+}
+
+/// Weak references to the cached values of one owner, by type and number. A hit needs neither a key nor the lock of the table,
+/// and eviction ends it.
+#[derive(Debug, Default)]
+pub struct Shortcuts(Mutex<Vec<Shortcut>>);
+
+#[derive(Debug)]
+struct Shortcut {
+    name: (TypeId, u32),
+    entry: Weak<Entry>,
 }
 
 #[derive(Default)]
 struct Table {
     used_bytes: u64,
-    n_uses: u64,
-    values: BTreeMap<Arc<str>, Kept>,
-    /// Paths by their last use.
-    order: BTreeMap<u64, Arc<str>>,
+    /// Each entry, and the time under which `order` lists it.
+    values: BTreeMap<Arc<str>, (Arc<Entry>, u64)>,
+    /// The order of eviction. A hit leaves it alone: an entry that was used since is listed anew when its turn comes.
+    order: BTreeSet<(Priority, u64, Arc<str>)>,
 }
 
-struct Kept {
-    value: Value,
+struct Entry {
+    value: Arc<dyn Any + Send + Sync>,
     bytes: u64,
-    used_at: u64,
+    priority: Priority,
+    used_at: AtomicU64,
+}
+
+impl Entry {
+    fn hit<T: Any + Send + Sync>(&self, now: u64) -> Option<Arc<T>> {
+        self.used_at.store(now, Ordering::Relaxed);
+        Arc::clone(&self.value).downcast().ok()
+    }
 }
 
 impl Decoded {
     pub(super) fn new(capacity_bytes: u64) -> Self {
         Self {
             capacity_bytes,
+            clock: AtomicU64::new(0),
             table: Mutex::default(),
         }
     }
 
+    fn tick(&self) -> u64 {
+        self.clock.fetch_add(2, Ordering::Relaxed) + 2
+    }
+
     pub(super) fn get<T: Any + Send + Sync>(&self, path: &str) -> Option<Arc<T>> {
-        let mut table = self.table.lock();
-        let now = table.next_use();
-        let kept = table.values.get_mut(path)?;
-        let value = Arc::clone(&kept.value);
-        let before = std::mem::replace(&mut kept.used_at, now);
-        if let Some(path) = table.order.remove(&before) {
-            table.order.insert(now, path);
+        self.table.lock().values.get(path)?.0.hit(self.tick())
+    }
+
+    /// Finds a value by its shortcut, or else by its path, and then leaves a shortcut.
+    pub(super) fn get_by<T: Any + Send + Sync>(
+        &self,
+        (shortcuts, number): (&Shortcuts, u32),
+        path: impl FnOnce() -> Arc<str>,
+    ) -> Option<Arc<T>> {
+        let (mut shortcuts, name) = (shortcuts.0.lock(), (TypeId::of::<T>(), number));
+        let known = shortcuts.iter().find(|known| known.name == name);
+        if let Some(entry) = known.and_then(|known| known.entry.upgrade()) {
+            return entry.hit(self.clock.load(Ordering::Relaxed) + 1);
         }
-        value.downcast().ok()
+        let (path, table) = (path(), self.table.lock());
+        let (entry, _) = table.values.get(&path)?;
+        shortcuts.retain(|known| known.name != name);
+        shortcuts.push(Shortcut {
+            name,
+            entry: Arc::downgrade(entry),
+        });
+        entry.hit(self.tick())
     }
 
     /// Keeps a value that takes `bytes`. The newest one stays even where it alone is above the bound: it
     /// would be read again for each use otherwise.
     pub(super) fn insert<T: Any + Send + Sync>(&self, path: &Arc<str>, value: Arc<T>, bytes: u64) {
+        self.insert_with(Priority::Normal, path, value, bytes);
+    }
+
+    /// Keeps a value as `insert` does; one of low priority only where that evicts nothing.
+    pub(super) fn insert_with<T: Any + Send + Sync>(
+        &self,
+        priority: Priority,
+        path: &Arc<str>,
+        value: Arc<T>,
+        bytes: u64,
+    ) {
         let mut table = self.table.lock();
-        let used_at = table.next_use();
-        let kept = Kept {
-            value,
-            bytes,
-            used_at,
-        };
-        table.order.insert(used_at, Arc::clone(path));
-        table.used_bytes += bytes;
-        if let Some(old) = table.values.insert(Arc::clone(path), kept) {
-            table.order.remove(&old.used_at);
-            table.used_bytes -= old.bytes;
-        }
-        while table.used_bytes > self.capacity_bytes && table.values.len() > 1 {
-            let Some((_, path)) = table.order.pop_first() else {
+        table.remove(path);
+        while table.used_bytes + bytes > self.capacity_bytes {
+            if priority == Priority::Low {
+                return;
+            }
+            let Some((_, listed_at, oldest)) = table.order.first().cloned() else {
                 break;
             };
-            if let Some(old) = table.values.remove(&path) {
-                table.used_bytes -= old.bytes;
+            let is_used = |entry: &Arc<Entry>| entry.used_at.load(Ordering::Relaxed) > listed_at;
+            if let Some(entry) = table.remove(&oldest).filter(is_used) {
+                table.add(oldest, entry);
             }
         }
+        let used_at = AtomicU64::new(self.tick());
+        table.add(
+            Arc::clone(path),
+            Arc::new(Entry {
+                value,
+                bytes,
+                priority,
+                used_at,
+            }),
+        );
     }
 
     /// Lets go of values whose paths begin with `path`, but for those that are `kept`.
@@ -89,10 +150,7 @@ impl Decoded {
         let below = below.filter(|(known, _)| !kept(known));
         let below: Vec<Arc<str>> = below.map(|(known, _)| Arc::clone(known)).collect();
         for path in below {
-            if let Some(old) = table.values.remove(&path) {
-                table.order.remove(&old.used_at);
-                table.used_bytes -= old.bytes;
-            }
+            table.remove(&path);
         }
     }
 
@@ -106,9 +164,19 @@ impl Decoded {
 }
 
 impl Table {
-    fn next_use(&mut self) -> u64 {
-        self.n_uses += 1;
-        self.n_uses
+    fn add(&mut self, path: Arc<str>, entry: Arc<Entry>) {
+        let listed_at = entry.used_at.load(Ordering::Relaxed);
+        self.used_bytes += entry.bytes;
+        self.order
+            .insert((entry.priority, listed_at, Arc::clone(&path)));
+        self.values.insert(path, (entry, listed_at));
+    }
+
+    fn remove(&mut self, path: &str) -> Option<Arc<Entry>> {
+        let (path, (entry, listed_at)) = self.values.remove_entry(path)?;
+        self.order.remove(&(entry.priority, listed_at, path));
+        self.used_bytes -= entry.bytes;
+        Some(entry)
     }
 }
 
@@ -154,6 +222,42 @@ mod tests {
         decoded.insert(&path(2), Arc::new(2_u32), 10);
         assert!(decoded.get::<u32>("1.idx").is_none());
         assert_eq!(decoded.used_bytes(), 10);
+    }
+
+    #[test]
+    fn shortcut_needs_no_path_counts_as_a_use_and_ends_with_its_value() {
+        let (decoded, shortcuts) = (Decoded::new(20), Shortcuts::default());
+        let get = || {
+            decoded
+                .get_by::<u32>((&shortcuts, 0), || path(0))
+                .map(|value| *value)
+        };
+        decoded.insert(&path(0), Arc::new(5_u32), 10);
+        assert_eq!(get(), Some(5));
+        decoded.insert(&path(1), Arc::new(1_u32), 10);
+        let held = decoded.get_by::<u32>((&shortcuts, 0), || panic!("no path is needed"));
+        decoded.insert(&path(2), Arc::new(2_u32), 10);
+        assert_eq!((get(), decoded.get::<u32>("1.idx")), (Some(5), None));
+        decoded.insert(&path(0), Arc::new(6_u32), 10);
+        assert_eq!((get(), held.as_deref()), (Some(6), Some(&5)));
+        decoded.remove_below("0", |_| false);
+        assert_eq!(get(), None);
+    }
+
+    #[test]
+    fn value_of_low_priority_evicts_nothing_and_is_evicted_first() {
+        let decoded = Decoded::new(20);
+        let kept = || {
+            (0..4)
+                .filter(|n| decoded.get::<u32>(&path(*n)).is_some())
+                .collect::<Vec<_>>()
+        };
+        decoded.insert(&path(0), Arc::new(0_u32), 10);
+        decoded.insert_with(Priority::Low, &path(1), Arc::new(1_u32), 10);
+        decoded.insert_with(Priority::Low, &path(2), Arc::new(2_u32), 10);
+        assert_eq!(kept(), [0, 1]);
+        decoded.insert(&path(3), Arc::new(3_u32), 10);
+        assert_eq!(kept(), [0, 3]);
     }
 
     #[test]

@@ -40,12 +40,13 @@ mod source;
 #[allow(clippy::single_range_in_vec_init, reason = "one range is asked for")]
 mod tests;
 
-use decoded::Decoded;
+use decoded::{Decoded, Priority};
 use disk::DiskTier;
 use evict::Renamed;
 use flight::Flights;
 use memory::MemoryTier;
 
+pub use decoded::Shortcuts;
 pub use disk::{Disk, StoredPart};
 pub use folder::CacheFolder;
 pub use share::{Purpose, ScanShare};
@@ -324,6 +325,17 @@ impl BlockCache {
         Some(found)
     }
 
+    /// Finds a decoded value as [`Self::decoded`] does, by a numbered shortcut where there is one.
+    pub fn decoded_by<T: Any + Send + Sync>(
+        &self,
+        shortcut: (&Shortcuts, u32),
+        path: impl FnOnce() -> Arc<str>,
+    ) -> Option<Arc<T>> {
+        let found = self.0.decoded.get_by(shortcut, path)?;
+        self.0.metrics.hit_footers.inc();
+        Some(found)
+    }
+
     /// Keeps what was decoded from the object at `path`, which takes `bytes`, until others push it out.
     pub fn keep_decoded<T: Any + Send + Sync>(&self, path: &Arc<str>, value: Arc<T>, bytes: u64) {
         self.0.metrics.missed_footers.inc();
@@ -349,14 +361,29 @@ impl BlockCache {
     }
 
     /// Gives codes of vectors that are kept whole; `key` begins with the path of their object.
-    pub fn codes<T: Any + Send + Sync>(&self, key: &str) -> Option<Arc<T>> {
-        self.0.codes.get(key)
+    pub fn codes<T: Any + Send + Sync>(
+        &self,
+        shortcut: (&Shortcuts, u32),
+        key: impl FnOnce() -> Arc<str>,
+    ) -> Option<Arc<T>> {
+        self.0.codes.get_by(shortcut, key)
     }
 
     /// Keeps codes of vectors, which take `bytes`, until others push them out.
     pub fn keep_codes<T: Any + Send + Sync>(&self, key: &Arc<str>, value: Arc<T>, bytes: u64) {
         self.0.codes.insert(key, value, bytes);
         self.0.make_room_for_codes();
+    }
+
+    /// Keeps full vectors in memory that codes leave free, until codes need it.
+    pub fn keep_vectors<T: Any + Send + Sync>(&self, key: &Arc<str>, value: Arc<T>, bytes: u64) {
+        self.0.codes.insert_with(Priority::Low, key, value, bytes);
+        self.0.make_room_for_codes();
+    }
+
+    /// Bytes of full vectors that find a place: half of the memory for codes stays free for those of other namespaces.
+    pub fn vectors_room_bytes(&self) -> u64 {
+        (self.codes_room_bytes() / 2).saturating_sub(self.0.codes.used_bytes())
     }
 
     /// Counts bytes of codes that a search found in memory.

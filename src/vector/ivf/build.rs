@@ -48,6 +48,15 @@ pub trait Parts {
     fn run<T: Send>(&self, end: usize, work: impl Fn(Range<usize>) -> T + Sync) -> Vec<T>;
 }
 
+/// A whole range as one part.
+pub(super) struct Serial;
+
+impl Parts for Serial {
+    fn run<T: Send>(&self, end: usize, work: impl Fn(Range<usize>) -> T + Sync) -> Vec<T> {
+        vec![work(0..end)]
+    }
+}
+
 /// Makes the index of `rows` rows, step by step in `parts`; `read` writes the `dims` components of a row. It takes over the centroids of
 /// `shared`, an index of the same space, so that both are searched as one.
 ///
@@ -79,7 +88,7 @@ pub fn build(
     let mut encoded = encoded.into_iter();
     let mut index = encoded.next().unwrap_or_default();
     encoded.for_each(|part| index.append(&part));
-    index.reach = Reach::measure(space, bits, &index, seed, &read);
+    index.reach = Reach::measure(space, bits, &index, seed, parts, &read);
     index
 }
 
@@ -193,18 +202,17 @@ pub fn assign(
     read: impl Fn(u32, &mut [f32]),
     out: &mut Vec<u32>,
 ) {
-    const ROWS_AT_ONCE: u32 = 4_096;
+    const ROWS_AT_ONCE: u32 = 1_024;
     let mut placed = Vec::new();
     for start in rows.clone().step_by(ROWS_AT_ONCE as usize) {
         let end = rows.end.min(start.saturating_add(ROWS_AT_ONCE));
         let part: Vec<u32> = (start..end).collect();
-        placed.clear();
         place(space, &part, &read, &mut placed);
         tree.assign(&placed, out);
     }
 }
 
-/// Adds rows as the space places them.
+/// Overwrites `out` with rows as the space places them.
 pub(super) fn place(
     space: &Space,
     rows: &[u32],
@@ -212,11 +220,14 @@ pub(super) fn place(
     out: &mut Vec<f32>,
 ) {
     let dims = space.padded_dims();
+    out.resize(rows.len() * dims, 0.0);
+    // All are read first, so that the cache misses of scattered rows overlap.
+    for (row, placed) in rows.iter().zip(out.chunks_exact_mut(dims)) {
+        read(*row, &mut placed[..space.dims()]);
+    }
     let mut vector = vec![0.0; space.dims()];
-    let start = out.len();
-    out.resize(start + rows.len() * dims, 0.0);
-    for (row, placed) in rows.iter().zip(out[start..].chunks_exact_mut(dims)) {
-        read(*row, &mut vector);
+    for placed in out.chunks_exact_mut(dims) {
+        vector.copy_from_slice(&placed[..space.dims()]);
         space.place(&vector, placed);
     }
 }

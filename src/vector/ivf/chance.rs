@@ -31,4 +31,13 @@ impl Chance {
             })
             .collect()
     }
+
+    /// Shuffles the numbers below `end`.
+    pub(super) fn shuffled(&mut self, end: usize) -> Vec<u32> {
+        let mut numbers: Vec<u32> = (0..end as u32).collect();
+        for last in (1..end).rev() {
+            numbers.swap(last, self.below(last + 1));
+        }
+        numbers
+    }
 }

@@ -1,9 +1,12 @@
-//! Which clusters of an index lie nearest to a query.
+//! The ranking of an index's clusters by their distance from a query: by a scan of the centroids' codes, or through a graph.
 
 use super::clusters::Clusters;
+use super::cutoff::{SortKey, partition};
+use super::graph::{Graph, Walk};
 use super::index::Cluster;
-use crate::vector::kernel;
-use crate::vector::rabitq::{BLOCK_ROWS, CodeQuery, ROUNDING, RowCodeBits, scan_bytes};
+use super::scan::ones;
+use crate::vector::kernel::{self, distance_squared};
+use crate::vector::rabitq::{BLOCK_ROWS, CodeQuery, ROUNDING, RowCodeBits, scan_bytes, step};
 
 /// How far beyond its centroid, in spreads, a cluster is taken to reach towards a query under dot product.
 ///
@@ -18,6 +21,13 @@ const DEVIATIONS: f32 = 0.6;
 /// Blocks of centroids that are looked at in the order of their distance.
 const BLOCKS_SORTED: usize = 32;
 
+/// Narrowest beam of a walk through the graph.
+const BEAM_MIN: usize = 8;
+/// Centroids that a scan ranks in the time that a walk takes to expand one node.
+const CENTROIDS_A_NODE: usize = 256;
+/// Largest error of a centroid's estimated distance, as a share of the error of its rows' codes, that spares the exact distance.
+const ERROR_SHARE: f32 = 0.3;
+
 /// A cluster that a search is to look into.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Near {
@@ -31,20 +41,6 @@ pub struct Near {
     pub(super) distance: f32,
     /// No row of the cluster is nearer than this.
     pub(super) bound: f32,
-}
-
-/// A block of centroids: 64 that are numbered together.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Block {
-    /// The squared distance of the query from their mean.
-    mean_distance: f32,
-    place: u32,
-}
-
-impl Block {
-    fn order(&self, other: &Self) -> std::cmp::Ordering {
-        self.mean_distance.total_cmp(&other.mean_distance)
-    }
 }
 
 /// Limits of a choice.
@@ -69,105 +65,175 @@ impl Limits {
     }
 }
 
-/// Adds the nearest clusters within some limits, but for those `taken`: a bit each, 64 a word. `blocks` is empty at first, and
-/// keeps what a search has to work out once.
-///
-/// Centroids are found by their codes, as rows are; those chosen are then compared exactly.
-pub(super) fn choose(
-    query: &CodeQuery,
-    clusters: &Clusters,
-    index: u32,
-    limits: Limits,
-    taken: &[u64],
-    blocks: &mut Vec<Block>,
-    out: &mut Vec<Near>,
-) {
-    let dims = query.placed().len();
-    let nested = &clusters.nested;
-    let block_bytes = scan_bytes(BLOCK_ROWS, dims);
-    let row_bytes = RowCodeBits::Eight.row_bytes(dims);
-    let towards = Towards::new(query, clusters);
-
-    if blocks.is_empty() {
-        let mut means = vec![0.0; taken.len()];
-        kernel::active().l2_squared(query.placed(), &nested.means, &mut means);
-        let means = means.into_iter().zip(0..);
-        blocks.extend(means.map(|(mean_distance, place)| Block {
-            mean_distance,
-            place,
-        }));
-    }
-    // The nearest blocks first, so that few centroids of the others are compared. The rest come in any order: few of them have a
-    // centroid that is chosen. So do all where a distance tells from the start.
-    if limits.distance.is_infinite() {
-        let sorted = blocks.len().min(BLOCKS_SORTED).min(limits.blocks);
-        if sorted < blocks.len() {
-            blocks.select_nth_unstable_by(sorted, Block::order);
-        }
-        blocks[..sorted].sort_unstable_by(Block::order);
-    }
-
-    let mut kept = Nearest::new(limits);
-    let mut threshold = kept.threshold();
-    for block in blocks.iter().take(limits.blocks) {
-        let (mean_distance, block_idx) = (block.mean_distance, block.place as usize);
-        let block = &nested.scan[block_idx * block_bytes..(block_idx + 1) * block_bytes];
-        let reached = threshold + towards.lead(nested.spreads[block_idx]);
-        let survivors = query.survivors_within(DEVIATIONS, block, mean_distance, reached);
-        let mut survivors = survivors & !taken[block_idx];
-        // Their codes arrive together.
-        let mut asked = survivors;
-        while asked != 0 {
-            let place = block_idx * BLOCK_ROWS + asked.trailing_zeros() as usize;
-            asked &= asked - 1;
-            CodeQuery::prefetch(&nested.codes[place * row_bytes..(place + 1) * row_bytes]);
-        }
-        while survivors != 0 {
-            let place = block_idx * BLOCK_ROWS + survivors.trailing_zeros() as usize;
-            survivors &= survivors - 1;
-            let code = &nested.codes[place * row_bytes..(place + 1) * row_bytes];
-            let estimate = query.estimate(code, mean_distance);
-            let lead = match towards.origin {
-                Some(_) => towards.lead(clusters.cluster(place).spread),
-                None => 0.0,
-            };
-            let distance = estimate.distance - estimate.rounding - lead;
-            if distance < threshold {
-                kept.push(distance, place as u32);
-                threshold = kept.threshold();
-            }
-        }
-    }
-    let chosen = kept.into_chosen();
-    let mut next = chosen.iter().skip(1);
-    out.extend(chosen.iter().map(|cluster| {
-        if let Some(next) = next.next() {
-            kernel::prefetch(clusters.centroid(*next as usize));
-        }
-        let cluster = *cluster;
-        let centroid = clusters.centroid(cluster as usize);
-        let Cluster { radius, spread, .. } = clusters.cluster(cluster as usize);
-        let centroid_distance = distance_to(query, centroid);
-        let norm_squared = towards.centroid_norm_squared(centroid);
-        // As near as it may be: what is left of long terms is rounding, mostly.
-        let rounding = ROUNDING * (centroid_distance + norm_squared);
-        let distance = centroid_distance - norm_squared - rounding;
-        Near {
-            index,
-            cluster,
-            centroid_distance,
-            distance: distance - towards.lead(spread),
-            bound: towards.bound(distance, radius),
-        }
-    }));
+/// The state of one query's ranking.
+#[derive(Debug)]
+pub(super) struct Ranking {
+    /// Clusters that are not to be named again, a bit each.
+    taken: Vec<u64>,
+    n_taken: usize,
+    /// Squared distance of the query from the mean of each block of centroids; empty before the first scan.
+    means: Vec<f32>,
+    walk: Option<Walk>,
+    /// Most clusters that a walk finds in less time than a scan.
+    walk_max: usize,
 }
 
-/// The nearest so far, and up to half as many that are not among them any more: to tell them apart now and then takes less time
-/// than to keep them in order.
+impl Ranking {
+    pub(super) fn new(clusters: &Clusters) -> Self {
+        Self {
+            taken: vec![0; clusters.len().div_ceil(BLOCK_ROWS)],
+            n_taken: 0,
+            means: Vec::new(),
+            walk: None,
+            walk_max: clusters
+                .graph()
+                .map_or(0, |_| clusters.len() / CENTROIDS_A_NODE),
+        }
+    }
+
+    pub(super) fn n_taken(&self) -> usize {
+        self.n_taken
+    }
+
+    /// Leaves a cluster out of later rounds.
+    pub(super) fn take(&mut self, cluster: u32) {
+        self.taken[cluster as usize / 64] |= 1 << (cluster % 64);
+        self.n_taken += 1;
+    }
+
+    /// Leaves clusters out from the start, a bit each.
+    pub(super) fn exclude(&mut self, clusters: &[u64]) {
+        self.taken.copy_from_slice(clusters);
+    }
+
+    /// Most clusters that are worth asking for next. A walk resumes at no cost, and the rows found meanwhile may end it early.
+    pub(super) fn step(&self) -> usize {
+        match self.walk_max.saturating_sub(self.n_taken) {
+            0 => usize::MAX,
+            left => left.min(2 * self.n_taken),
+        }
+    }
+
+    /// Finds the nearest clusters within some limits that are not taken, nearest first; `index` labels them.
+    pub(super) fn next(
+        &mut self,
+        query: &CodeQuery,
+        clusters: &Clusters,
+        index: u32,
+        limits: Limits,
+    ) -> Vec<Near> {
+        let scorer = Scorer::new(query, clusters, index);
+        if let Some(graph) = clusters
+            .graph()
+            .filter(|_| self.n_taken + limits.most <= self.walk_max)
+        {
+            match self.walk(graph, &scorer, limits) {
+                Some(near) => return near,
+                None => self.walk_max = 0,
+            }
+        }
+        self.scan(&scorer, limits)
+    }
+
+    /// Finds clusters through the graph; `None` where excluded ones fill the beam, or the walk runs out of nodes.
+    fn walk(&mut self, graph: &Graph, scorer: &Scorer<'_>, limits: Limits) -> Option<Vec<Near>> {
+        let query = scorer.query;
+        let walk = self.walk.get_or_insert_with(|| Walk::new(graph, query));
+        let beam = (self.n_taken + limits.most).max(BEAM_MIN);
+        let nodes = walk.nearest(graph, query, beam, limits.distance).iter();
+        let nodes = nodes.take_while(|node| node.distance() < limits.distance);
+        let is_exhaustive = limits.distance.is_finite() && nodes.clone().count() < beam;
+        let nodes = nodes.filter(|node| {
+            self.taken[node.number() as usize / 64] >> (node.number() % 64) & 1 == 0
+        });
+        nodes
+            .clone()
+            .for_each(|node| scorer.clusters.prefetch(node.number()));
+        let mut near = Vec::with_capacity(limits.most);
+        near.extend(
+            nodes
+                .take(limits.most)
+                .map(|node| scorer.near(*node, graph.code(node.number()))),
+        );
+        let is_enough =
+            near.len() == limits.most || self.n_taken == 0 && 2 * near.len() > limits.most;
+        (is_exhaustive || is_enough).then_some(near)
+    }
+
+    /// Finds centroids by their codes, as rows are found.
+    fn scan(&mut self, scorer: &Scorer<'_>, limits: Limits) -> Vec<Near> {
+        let Scorer {
+            query, clusters, ..
+        } = *scorer;
+        let (dims, nested) = (query.placed().len(), &clusters.nested);
+        let (block_bytes, row_bytes) = (
+            scan_bytes(BLOCK_ROWS, dims),
+            RowCodeBits::Eight.row_bytes(dims),
+        );
+        let code = |cluster: usize| &nested.codes[cluster * row_bytes..][..row_bytes];
+        if self.means.is_empty() {
+            self.means.resize(self.taken.len(), 0.0);
+            kernel::active().l2_squared(query.placed(), &nested.means, &mut self.means);
+        }
+        let key = |cluster: usize| {
+            let estimate = query.estimate(code(cluster), self.means[cluster / BLOCK_ROWS]);
+            let lead = scorer
+                .origin
+                .map_or(0.0, |_| scorer.lead(clusters.cluster(cluster).spread));
+            SortKey::new(estimate.distance - estimate.rounding - lead, cluster as u32)
+        };
+        let (mut nearest, mut queue) = (Nearest::new(limits), Vec::with_capacity(2 * BLOCK_ROWS));
+        for block in self.blocks(limits) {
+            let at = block.number() as usize;
+            let codes = &nested.scan[at * block_bytes..][..block_bytes];
+            let reached = nearest.threshold + scorer.lead(nested.spreads[at]);
+            let survivors = query.survivors_within(DEVIATIONS, codes, block.distance(), reached);
+            for bit in ones(survivors & !self.taken[at]) {
+                kernel::prefetch(code(at * BLOCK_ROWS + bit));
+                queue.push(at * BLOCK_ROWS + bit);
+            }
+            if queue.len() >= BLOCK_ROWS / 4 {
+                nearest.extend(queue.drain(..).map(key));
+            }
+        }
+        nearest.extend(queue.into_iter().map(key));
+        nearest
+            .kept
+            .iter()
+            .for_each(|key| clusters.prefetch(key.number()));
+        let nearest = nearest.into_sorted().into_iter();
+        nearest
+            .map(|key| scorer.near(key, code(key.number() as usize)))
+            .collect()
+    }
+
+    /// Lists the blocks of centroids to scan. Without a distance limit the nearest come first and set a threshold for the rest.
+    fn blocks(&self, limits: Limits) -> Vec<SortKey> {
+        let blocks = self
+            .means
+            .iter()
+            .zip(0..)
+            .map(|(mean, block)| SortKey::new(*mean, block));
+        let is_open = |block: &SortKey| self.taken[block.number() as usize] != u64::MAX;
+        let mut blocks: Vec<SortKey> = blocks.filter(is_open).collect();
+        if limits.distance.is_infinite() {
+            let sorted = blocks.len().min(BLOCKS_SORTED).min(limits.blocks);
+            if sorted < blocks.len() {
+                blocks.select_nth_unstable(sorted);
+            }
+            blocks[..sorted].sort_unstable();
+        }
+        blocks.truncate(limits.blocks);
+        blocks
+    }
+}
+
+/// The nearest clusters so far, and up to half as many others: an occasional selection is cheaper than a heap.
 struct Nearest {
     most: usize,
+    /// No cluster that is as far is chosen.
     threshold: f32,
-    kept: Vec<(f32, u32)>,
+    kept: Vec<SortKey>,
 }
 
 impl Nearest {
@@ -176,17 +242,16 @@ impl Nearest {
         Self {
             most,
             threshold: distance,
-            kept: Vec::with_capacity(most + most / 2 + 1),
+            kept: Vec::with_capacity(most + most / 2 + 2 * BLOCK_ROWS),
         }
     }
 
-    /// No cluster that is as far is chosen.
-    fn threshold(&self) -> f32 {
-        self.threshold
-    }
-
-    fn push(&mut self, distance: f32, cluster: u32) {
-        self.kept.push((distance, cluster));
+    #[inline]
+    fn extend(&mut self, clusters: impl Iterator<Item = SortKey>) {
+        let (known, bound) = (self.kept.len(), SortKey::new(self.threshold, 0));
+        self.kept.extend(clusters);
+        let n_near = partition(&mut self.kept[known..], |cluster| cluster < bound);
+        self.kept.truncate(known + n_near);
         if 2 * self.kept.len() > 3 * self.most {
             self.prune();
         }
@@ -194,48 +259,77 @@ impl Nearest {
 
     fn prune(&mut self) {
         if self.kept.len() > self.most {
-            let by_distance =
-                |a: &(f32, u32), b: &(f32, u32)| a.0.total_cmp(&b.0).then(a.1.cmp(&b.1));
-            let (_, next, _) = self.kept.select_nth_unstable_by(self.most, by_distance);
-            self.threshold = next.0;
+            self.threshold = self.kept.select_nth_unstable(self.most).1.distance();
             self.kept.truncate(self.most);
         }
     }
 
-    fn into_chosen(mut self) -> Vec<u32> {
+    fn into_sorted(mut self) -> Vec<SortKey> {
         self.prune();
-        self.kept.into_iter().map(|(_, cluster)| cluster).collect()
+        self.kept.sort_unstable();
+        self.kept
     }
 }
 
-/// What the order of clusters depends on under dot product; nothing under the other metrics.
-struct Towards<'a> {
+/// The distances of clusters from one query, by the metric of their index.
+struct Scorer<'a> {
+    query: &'a CodeQuery,
+    clusters: &'a Clusters,
+    index: u32,
+    /// Under dot product: the place of the zero vector.
     origin: Option<&'a [f32]>,
-    /// The length of the query as it was given.
+    /// Under dot product: the length of the query as it was given.
     query_length: f32,
+    /// Coarsest step of a centroid's code that is exact enough, for a spread of 1.
+    step_max: f32,
 }
 
-impl<'a> Towards<'a> {
-    fn new(query: &CodeQuery, clusters: &'a Clusters) -> Self {
-        let origin = clusters.origin();
+impl<'a> Scorer<'a> {
+    fn new(query: &'a CodeQuery, clusters: &'a Clusters, index: u32) -> Self {
+        let (origin, placed) = (clusters.origin(), query.placed());
         Self {
+            query,
+            clusters,
+            index,
             origin,
-            query_length: origin.map_or(0.0, |origin| distance_to(query, origin).sqrt()),
+            query_length: origin.map_or(0.0, |origin| distance_squared(placed, origin).sqrt()),
+            step_max: ERROR_SHARE * clusters.bits().step() / (placed.len() as f32).sqrt(),
+        }
+    }
+
+    /// Describes a cluster whose distance was estimated from `code`.
+    #[inline]
+    fn near(&self, estimate: SortKey, code: &[u8]) -> Near {
+        let cluster = estimate.number();
+        let Cluster { radius, spread, .. } = self.clusters.cluster(cluster as usize);
+        let centroid = self.clusters.centroid(cluster as usize);
+        // Close to the centroid, the errors of row codes shrink and that of the estimate does not.
+        let is_exact_enough = self.origin.is_none()
+            && step(code) < self.step_max * spread
+            && estimate.distance() > 0.25 * spread * spread;
+        let centroid_distance = match is_exact_enough {
+            true => estimate.distance(),
+            false => distance_squared(self.query.placed(), centroid),
+        };
+        // Under dot product, distances are less by the squared norm that the centroid had before it was placed.
+        let norm_squared = self
+            .origin
+            .map_or(0.0, |origin| distance_squared(origin, centroid));
+        // As near as it may be: what is left of long terms is rounding, mostly.
+        let rounding = ROUNDING * (centroid_distance + norm_squared);
+        let distance = centroid_distance - norm_squared - rounding;
+        Near {
+            index: self.index,
+            cluster,
+            centroid_distance,
+            distance: distance - self.lead(spread),
+            bound: self.bound(distance, radius),
         }
     }
 
     /// How much nearer than its centroid a cluster is taken to be.
     fn lead(&self, spread: f32) -> f32 {
         2.0 * SPREADS_TOWARDS * spread * self.query_length
-    }
-
-    /// The squared norm of a centroid as it was before it was placed, by which distances are less.
-    fn centroid_norm_squared(&self, centroid: &[f32]) -> f32 {
-        let mut norm_squared = [0.0];
-        if let Some(origin) = self.origin {
-            kernel::active().l2_squared(origin, centroid, &mut norm_squared);
-        }
-        norm_squared[0]
     }
 
     /// The least distance that a row of a cluster can have, where one at the centroid has `distance`.
@@ -247,11 +341,4 @@ impl<'a> Towards<'a> {
             (distance.max(0.0).sqrt() - radius).max(0.0).powi(2)
         }
     }
-}
-
-/// The squared distance of the placed query from a point of the space.
-pub(super) fn distance_to(query: &CodeQuery, point: &[f32]) -> f32 {
-    let mut distance = [0.0];
-    kernel::active().l2_squared(query.placed(), point, &mut distance);
-    distance[0]
 }

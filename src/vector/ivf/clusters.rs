@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use super::graph::Graph;
 use super::index::Cluster;
 use super::outliers;
 use super::reach::Reach;
@@ -15,17 +16,17 @@ const ROWS_FEW: u32 = 32;
 /// The part of the rows that may be missed that clusters may miss; codes miss the others.
 const MISSED_BY_CLUSTERS: f64 = 0.7;
 
+/// Fewest clusters that get a graph: fewer centroids are scanned in less time than a walk takes.
+const GRAPH_CLUSTERS_MIN: usize = 4_096;
+
 /// Centroids, and codes of them: a query looks for near centroids as it looks for near rows.
 #[derive(Debug)]
 pub struct Clusters {
     dims: usize,
     bits: RowCodeBits,
     reach: Reach,
-    clusters: Vec<Cluster>,
-    /// The first slot of each cluster, and the end of the last one's.
-    slots: Vec<usize>,
-    /// The first byte of each cluster's scan blocks, and the end of the last one's.
-    scan: Vec<usize>,
+    extents: Vec<Extent>,
+    rows: usize,
     /// Under dot product, where distances depend on it: the place of the zero vector.
     origin: Option<Vec<f32>>,
     /// Under dot product: how long the longest rows are, but for a few.
@@ -35,6 +36,15 @@ pub struct Clusters {
     /// `[n, dims]`
     centroids: Vec<f32>,
     pub(super) nested: Nested,
+    graph: Option<Graph>,
+}
+
+/// A cluster and the place of its codes, together so that a search pays one cache miss for both.
+#[derive(Debug)]
+struct Extent {
+    cluster: Cluster,
+    first_slot: u32,
+    first_block: u32,
 }
 
 /// The centroids as rows of clusters of their own, a scan block each: neighbours are numbered together.
@@ -109,13 +119,18 @@ impl Clusters {
         let dims = space.padded_dims();
         let expected = clusters.len() * dims;
         assert_eq!(centroids.len(), expected, "a centroid for each cluster");
-        let ends = |size: &dyn Fn(usize) -> usize| {
-            let mut ends = vec![0];
-            for cluster in &clusters {
-                ends.push(ends[ends.len() - 1] + size(cluster.rows as usize));
-            }
-            ends
-        };
+        let (mut rows, mut blocks) = (0, 0);
+        let extents = clusters.iter().map(|cluster| {
+            let extent = Extent {
+                cluster: *cluster,
+                first_slot: rows,
+                first_block: blocks,
+            };
+            rows += cluster.rows;
+            blocks += cluster.rows.div_ceil(BLOCK_ROWS as u32);
+            extent
+        });
+        let extents = extents.collect();
         let origin = (space.metric() == DistanceMetric::DotProduct).then(|| {
             let mut origin = vec![0.0; dims];
             space.place(&vec![0.0; space.dims()], &mut origin);
@@ -129,11 +144,11 @@ impl Clusters {
                 .as_ref()
                 .map_or(0.0, |origin| longest(origin, &centroids, &clusters)),
             spread_squared: spread_squared(&clusters),
-            slots: ends(&|rows| rows),
-            scan: ends(&|rows| scan_bytes(rows, dims)),
+            extents,
+            rows: rows as usize,
             origin,
             nested: Nested::new(space, &centroids, &clusters),
-            clusters,
+            graph: None,
             centroids,
         }
     }
@@ -142,45 +157,70 @@ impl Clusters {
         self.reach = reach;
     }
 
+    /// Builds a graph of the centroids where there are so many that searches gain by it. Dot product is no distance that a
+    /// proximity graph could follow.
+    pub(super) fn build_graph(&mut self, space: &Space) {
+        if self.len() >= GRAPH_CLUSTERS_MIN && self.origin.is_none() {
+            self.graph = Graph::build(space, &self.centroids);
+        }
+    }
+
+    pub(super) fn graph(&self) -> Option<&Graph> {
+        self.graph.as_ref()
+    }
+
     /// Number of clusters.
     pub fn len(&self) -> usize {
-        self.clusters.len()
+        self.extents.len()
     }
 
     /// Whether there are no clusters, and thus no rows.
     pub fn is_empty(&self) -> bool {
-        self.clusters.is_empty()
+        self.extents.is_empty()
     }
 
     /// Number of rows.
     pub fn rows(&self) -> usize {
-        self.slots[self.len()]
+        self.rows
     }
 
     /// The slots of a cluster: where its rows are listed.
+    #[inline]
     pub fn slots(&self, cluster: usize) -> Range<usize> {
-        self.slots[cluster]..self.slots[cluster + 1]
+        let Extent {
+            cluster,
+            first_slot,
+            ..
+        } = self.extents[cluster];
+        first_slot as usize..(first_slot + cluster.rows) as usize
     }
 
     /// Where the scan blocks of a cluster lie among those of all, bytes.
+    #[inline]
     pub fn scan_range(&self, cluster: usize) -> Range<usize> {
-        self.scan[cluster]..self.scan[cluster + 1]
+        let extent = &self.extents[cluster];
+        let start = extent.first_block as usize * scan_bytes(BLOCK_ROWS, self.dims);
+        start..start + scan_bytes(extent.cluster.rows as usize, self.dims)
     }
 
     /// Where the row codes of a cluster lie among those of all, bytes.
+    #[inline]
     pub fn codes_range(&self, cluster: usize) -> Range<usize> {
-        let row_bytes = self.row_bytes();
-        self.slots[cluster] * row_bytes..self.slots[cluster + 1] * row_bytes
+        let (slots, row_bytes) = (self.slots(cluster), self.row_bytes());
+        slots.start * row_bytes..slots.end * row_bytes
     }
 
     /// Bytes of one row code.
+    #[inline]
     pub fn row_bytes(&self) -> usize {
         self.bits.row_bytes(self.dims)
     }
 
     /// The cluster that a slot belongs to.
     pub(super) fn cluster_of(&self, slot: u32) -> usize {
-        self.slots.partition_point(|start| *start <= slot as usize) - 1
+        self.extents
+            .partition_point(|extent| extent.first_slot <= slot)
+            - 1
     }
 
     /// Sorts places by slot and hands those of each cluster to `each`, with its number.
@@ -192,7 +232,8 @@ impl Clusters {
         let mut rest = &*places;
         while let Some(first) = rest.first() {
             let cluster = self.cluster_of(first.slot);
-            let end = self.slots[cluster + 1];
+            let end = self.slots(cluster).end;
+            assert!((first.slot as usize) < end, "a slot of these clusters");
             let members;
             (members, rest) =
                 rest.split_at(rest.partition_point(|place| (place.slot as usize) < end));
@@ -240,8 +281,9 @@ impl Clusters {
         if self.origin.is_some() {
             return f32::INFINITY;
         }
-        let neighbours = self.neighbours(most, matching);
-        self.reach.margin(neighbours, missed * MISSED_BY_CLUSTERS)
+        // The larger of both: where a filter follows the vectors, all rows around the matches match too.
+        let margin = |neighbours| self.reach.margin(neighbours, missed * MISSED_BY_CLUSTERS);
+        margin(self.neighbours(most, matching)).max(margin(most as f64))
     }
 
     /// The margin by which a centroid lies beyond the farthest neighbour of a query: the length of the way towards the query that a
@@ -255,6 +297,7 @@ impl Clusters {
     }
 
     /// The distance of a centroid that lies a margin beyond the farthest neighbour: turns [`Self::margin_of`] round.
+    #[inline]
     pub(super) fn distance_within(&self, margin: f32, farthest: f32) -> f32 {
         let square = (farthest - 0.5 * self.spread_squared).max(0.0);
         let root = 0.5 * (margin + (margin * margin + 4.0 * square).sqrt());
@@ -294,7 +337,9 @@ impl Clusters {
 
     /// The bytes it takes in memory, about: centroids, and codes of them.
     pub fn memory_bytes(&self) -> usize {
-        self.centroids.len() * 11 / 2 + self.len() * 96
+        self.centroids.len() * 11 / 2
+            + self.len() * 96
+            + self.graph().map_or(0, Graph::memory_bytes)
     }
 
     /// The centroids, `[n, dims]`.
@@ -307,12 +352,20 @@ impl Clusters {
         self.bits
     }
 
+    #[inline]
     pub(super) fn centroid(&self, cluster: usize) -> &[f32] {
         &self.centroids[cluster * self.dims..(cluster + 1) * self.dims]
     }
 
+    #[inline]
     pub(super) fn cluster(&self, cluster: usize) -> Cluster {
-        self.clusters[cluster]
+        self.extents[cluster].cluster
+    }
+
+    /// Prefetches what is known of a cluster beside its centroid.
+    #[inline]
+    pub(super) fn prefetch(&self, cluster: u32) {
+        kernel::prefetch(std::slice::from_ref(&self.extents[cluster as usize]));
     }
 
     /// The place of the zero vector, where distances depend on it.

@@ -77,7 +77,6 @@ impl Division {
             let shared = self.shared.as_ref();
             let shared = shared.and_then(|all| all.get(cluster * dims..(cluster + 1) * dims));
             for rows in self.rows(cluster).chunks(at_once) {
-                placed.clear();
                 place(space, rows, &read, &mut placed);
                 match shared {
                     _ if cluster + 1 == self.clusters() => encoder.push_outliers(rows, &placed),

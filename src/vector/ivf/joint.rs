@@ -6,13 +6,15 @@
 use std::sync::Arc;
 
 use super::assignment::Assignment;
+use super::build::Serial;
 use super::chance::Chance;
 use super::clusters::{Clusters, Slots};
 use super::coded::Coded;
 use super::index::Index;
 use super::reach::Reach;
 use super::recluster::{assigned, recluster};
-use super::search::ClusterBytes;
+use super::scan::{ClusterBytes, Matching};
+use super::search::{Candidate, Search};
 use crate::vector::rabitq::{CodeQuery, RowCodeBits, Space, decode};
 
 /// Rows that play queries to measure how many clusters a search has to look into. A quarter of them would tell a half or twice as many.
@@ -48,8 +50,8 @@ impl Joint {
     /// Joins indexes of parallel spaces, with `bits` a component, in `space`, one of these; `None` where they have more rows than a
     /// `u32` counts.
     ///
-    /// Rows go into the clusters that they are `known` to be in; else clusters are trained on all rows, which are assigned to them three
-    /// times. Takes memory for another copy of all codes, and 24 bytes a row.
+    /// Rows go into the clusters that they are `known` to be in; else clusters are trained on all rows.
+    /// Takes memory for another copy of all codes, and 24 bytes a row.
     pub fn new(
         space: &Space,
         bits: RowCodeBits,
@@ -69,7 +71,7 @@ impl Joint {
         let mut slots = Slots::new(*starts.last()? as usize);
         slots.fill(0, &little_endian(&index.rows));
         let joint = Self::of(space, bits, index, starts);
-        Some(Self { slots, ..joint }.measured(PILOTS))
+        Some(Self { slots, ..joint }.measured(None))
     }
 
     /// Takes over clusters of rows that are numbered from `starts` on; without the slots of the rows.
@@ -87,11 +89,14 @@ impl Joint {
         }
     }
 
-    /// Measures how many clusters a search has to look into, by some rows that play queries.
-    pub(super) fn measured(mut self, pilots: usize) -> Self {
-        let reach = reach(&self, pilots);
+    /// Measures how many clusters a search has to look into, by some rows that play queries, and links the centroids.
+    ///
+    /// A partial index takes them from the `whole` one: queries need not resemble the rows that a filter leaves.
+    pub(super) fn measured(mut self, whole: Option<&Self>) -> Self {
+        let reach = reach(&self, whole.unwrap_or(&self));
         if let Some(clusters) = Arc::get_mut(&mut self.clusters) {
             clusters.set_reach(reach);
+            clusters.build_graph(&self.space);
         }
         self
     }
@@ -111,7 +116,20 @@ impl Joint {
         &self.clusters
     }
 
+    /// Runs a search of this index for the rows that are `matching`; returns also the bytes scanned.
+    pub fn scan(&self, mut search: Search, matching: Matching<'_>) -> (Vec<Candidate>, usize) {
+        if let Matching::Slots(filter) = matching {
+            search.skip_empty_clusters(filter);
+        }
+        let mut n_bytes = 0;
+        while let Some(near) = search.clusters_in_memory() {
+            n_bytes += search.look_through(&near, |cluster| self.bytes(cluster), matching);
+        }
+        (search.finish(), n_bytes)
+    }
+
     /// The codes of a cluster.
+    #[inline]
     pub fn bytes(&self, cluster: usize) -> ClusterBytes<'_> {
         let slots = self.clusters.slots(cluster);
         ClusterBytes {
@@ -160,27 +178,46 @@ impl Joint {
     }
 }
 
+impl Source for Joint {
+    fn space(&self) -> &Space {
+        &self.space
+    }
+
+    fn clusters(&self) -> &Clusters {
+        &self.clusters
+    }
+
+    fn bytes(&self, cluster: usize) -> ClusterBytes<'_> {
+        self.bytes(cluster)
+    }
+
+    fn rows(&self) -> u32 {
+        self.starts.last().copied().unwrap_or(0)
+    }
+}
+
 fn little_endian(rows: &[u32]) -> Vec<u8> {
     rows.iter().flat_map(|row| row.to_le_bytes()).collect()
 }
 
 /// Measures how many clusters a search has to look into.
-fn reach(joint: &Joint, pilots: usize) -> Reach {
+fn reach(joint: &Joint, queries: &Joint) -> Reach {
     const CLUSTERS: usize = 1_024;
     let clusters = joint.clusters();
     let query = |slot: u32| {
         let mut placed = vec![0.0; joint.space.padded_dims()];
-        joint.read(slot, &mut placed);
+        queries.read(slot, &mut placed);
         clusters.make_query(&mut placed);
-        let row = joint.rows.as_chunks().0[slot as usize];
+        let row = queries.rows.as_chunks().0[slot as usize];
         (u32::from_le_bytes(row), CodeQuery::placed_at(placed))
     };
-    let pilots = Chance::new(0).spread(pilots, clusters.rows());
+    let pilots = Chance::new(0).spread(PILOTS, queries.clusters().rows());
     Reach::by_pilots(
         clusters,
         |cluster| joint.bytes(cluster),
         CLUSTERS,
         &pilots,
+        &Serial,
         query,
     )
 }

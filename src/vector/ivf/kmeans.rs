@@ -2,6 +2,7 @@
 
 use super::chance::Chance;
 use super::nearest::{Points, smallest};
+use crate::vector::kernel::norm_squared;
 
 /// A cluster with less than this part of the mean number of rows is moved into another.
 const TINY_PART: usize = 16;
@@ -60,13 +61,13 @@ impl<'a> Lloyd<'a> {
                 centroid.fill(0.0);
             }
             group.rows += 1;
-            group.error += row.iter().map(|x| x * x).sum::<f32>();
+            group.error += norm_squared(row);
             add(centroid, row);
         }
         for (centroid, group) in self.centroids.chunks_exact_mut(dims).zip(&mut groups) {
             if group.rows > 0 {
                 divide(centroid, group.rows);
-                group.error -= group.rows as f32 * centroid.iter().map(|x| x * x).sum::<f32>();
+                group.error -= group.rows as f32 * norm_squared(centroid);
             }
         }
         self.move_tiny(groups);

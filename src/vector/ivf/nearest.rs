@@ -1,5 +1,6 @@
 //! Which of some points lies nearest to each of many rows.
 
+use super::cutoff::{SortKey, ordered};
 use crate::vector::kernel::{self, Panels};
 
 /// Rows compared at once: with a few thousand points their products stay in the second-level cache.
@@ -58,39 +59,50 @@ impl Points {
 }
 
 fn half_norm(point: &[f32]) -> f32 {
-    point.iter().map(|x| x * x).sum::<f32>() / 2.0
+    kernel::norm_squared(point) / 2.0
 }
 
 /// The smallest of some distances and its place, the first of equals.
 pub(super) fn smallest(distances: &[f32]) -> (usize, f32) {
-    // Lanes first, then the place: a single pass that carries the place along is not vectorized.
-    let (blocks, rest) = distances.as_chunks::<8>();
-    let mut lanes = [f32::INFINITY; 8];
-    for block in blocks {
-        for (lane, distance) in lanes.iter_mut().zip(block) {
-            *lane = if *distance < *lane { *distance } else { *lane };
-        }
-    }
-    let least = lanes
-        .iter()
-        .chain(rest)
-        .copied()
-        .fold(f32::INFINITY, f32::min);
-    let place = distances.iter().position(|distance| *distance <= least);
-    (place.unwrap_or(0), least)
+    // A minimum of integers is vectorized, and has no branch to mispredict.
+    kernel::vectorized(
+        #[inline(always)]
+        || {
+            let key = |distance: &f32| ordered(distance.to_bits().cast_signed());
+            let (mut least, mut first) = (i32::MAX, u32::MAX);
+            for distance in distances {
+                least = least.min(key(distance));
+            }
+            for (place, distance) in distances.iter().enumerate() {
+                first = first.min(place as u32 | u32::from(key(distance) != least).wrapping_neg());
+            }
+            distances
+                .get(first as usize)
+                .map_or((0, f32::INFINITY), |least| (first as usize, *least))
+        },
+    )
 }
 
 /// The places of the `most` smallest distances, all where there are no more, in no order. `order` is scratch.
 pub(super) fn few_nearest<'a>(
     distances: &[f32],
     most: usize,
-    order: &'a mut Vec<(f32, u32)>,
+    order: &'a mut Vec<SortKey>,
 ) -> impl Iterator<Item = u32> + use<'a> {
     order.clear();
-    order.extend(distances.iter().copied().zip(0..));
+    let mut bound = f32::INFINITY;
+    for (distance, place) in distances.iter().zip(0..) {
+        if *distance <= bound {
+            order.push(SortKey::new(*distance, place));
+            if order.len() > 3 * most {
+                bound = order.select_nth_unstable(most).1.distance();
+                order.truncate(most);
+            }
+        }
+    }
     if most < order.len() {
-        order.select_nth_unstable_by(most, |a, b| a.0.total_cmp(&b.0));
+        order.select_nth_unstable(most);
         order.truncate(most);
     }
-    order.iter().map(|(_, place)| *place)
+    order.iter().map(|key| key.number())
 }

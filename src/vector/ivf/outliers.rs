@@ -4,6 +4,7 @@
 //! them so far that codes tell nothing of the other rows. Outliers are left out of means, and have clusters of their own.
 
 use super::kmeans;
+use crate::vector::kernel::norm_squared;
 
 /// Times the length of ordinary vectors from which on a vector is an outlier.
 const RATIO: f32 = 8.0;
@@ -22,7 +23,7 @@ pub(super) fn limit(mut squares: Vec<f32>, share: f64) -> f32 {
 /// Squared lengths of some rows, `[n, dims]`.
 pub(super) fn squared_lengths(rows: &[f32], dims: usize) -> impl Iterator<Item = f32> {
     let rows = rows.chunks_exact(dims);
-    rows.map(|row| row.iter().map(|x| x * x).sum())
+    rows.map(norm_squared)
 }
 
 /// The mean of some rows, of which there is one at least, without the outliers among them.

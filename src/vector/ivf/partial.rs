@@ -1,24 +1,21 @@
 //! A partial index: of the rows that a filter leaves. Among the codes of all rows each of these waits for memory by itself.
 
 use super::clusters::Place;
-use super::coded::coded_around;
+use super::coded::{Coded, coded_around};
 use super::index::{Cluster, Index};
 use super::joint::Joint;
 use super::outliers;
 use super::reach::Reach;
+use super::recluster::{ROWS_MANY, recluster};
 use crate::vector::rabitq::encode_coded;
 
 /// Rows of a cluster. Neighbours are numbered together, so that those with consecutive slots make one.
 const CLUSTER_ROWS: usize = 128;
-/// Clusters that a search looks into all: to measure how many it needs takes as long as to make the index.
-const CLUSTERS_FEW: usize = 256;
-/// Rows that play queries to measure it.
-const PILOTS: usize = 256;
 
 impl Joint {
     /// Makes an index of the rows in some places, which keep their numbers; it has no slots of rows.
     ///
-    /// Takes a microsecond a row.
+    /// Few rows are all scanned by a search, and take a microsecond each to index. Many get clusters of their own, in ten times as long.
     pub fn partial(&self, places: &mut [Place]) -> Self {
         let (dims, bits) = (self.space().padded_dims(), self.clusters().bits());
         let mut index = Index::default();
@@ -41,12 +38,12 @@ impl Joint {
             index.centroids.extend(centroid);
             index.rows.extend(places.iter().map(|place| place.row));
         }
-        let n_clusters = index.clusters.len();
-        index.reach = Reach::all(n_clusters);
+        index.reach = Reach::all(index.clusters.len());
         let partial = Self::of(self.space(), bits, index, self.starts().to_vec());
-        match n_clusters <= CLUSTERS_FEW {
-            true => partial,
-            false => partial.measured(PILOTS),
+        if places.len() < ROWS_MANY {
+            return partial;
         }
+        let index = recluster(&Coded::new(self.space(), bits, &[partial], &[0]), bits);
+        Self::of(self.space(), bits, index, self.starts().to_vec()).measured(Some(self))
     }
 }

@@ -6,11 +6,13 @@
 
 use std::sync::Arc;
 
+use super::build::Parts;
 use super::chance::Chance;
-use super::choose::{Limits, choose};
+use super::choose::{Limits, Ranking};
 use super::clusters::{Clusters, Slots};
 use super::index::Index;
-use super::search::{Candidate, ClusterBytes, MISSED, Search, Searched};
+use super::scan::{ClusterBytes, Matching};
+use super::search::{Candidate, MISSED, Search, Searched};
 use crate::vector::rabitq::{CodeQuery, RowCodeBits, Space};
 
 /// Rows that play queries.
@@ -21,6 +23,9 @@ const NEIGHBOURS: [usize; 2] = [10, 100];
 const HALVINGS: usize = 8;
 /// The place of the share that is missed where nobody says otherwise: a sixty-fourth.
 const TOLD: usize = 5;
+
+/// For each of [`NEIGHBOURS`]: the rank and the margin of the cluster that each neighbour was found in.
+type Sightings = [Vec<(u32, f32)>; 2];
 
 /// Clusters to look into for a number of neighbours and a share of them that may be missed.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -49,13 +54,15 @@ impl Reach {
         bits: RowCodeBits,
         index: &Index,
         seed: u64,
-        read: impl Fn(u32, &mut [f32]),
+        parts: &impl Parts,
+        read: impl Fn(u32, &mut [f32]) + Sync,
     ) -> Self {
         let (centroids, clusters) = (index.centroids.clone(), index.clusters.clone());
         let clusters = Clusters::new(space, bits, centroids, clusters, Self::default());
-        let (clusters, mut vector) = (Arc::new(clusters), vec![0.0; space.dims()]);
+        let clusters = Arc::new(clusters);
         let pilots = Chance::new(seed).spread(PILOTS, index.rows.len());
         let query = |pilot| {
+            let mut vector = vec![0.0; space.dims()];
             read(pilot, &mut vector);
             let vector = Clusters::query([&*clusters].into_iter(), &vector);
             (pilot, CodeQuery::new(space, &vector))
@@ -73,7 +80,7 @@ impl Reach {
                 codes: &index.codes[clusters.codes_range(cluster)],
             }
         };
-        Self::by_pilots(&clusters, bytes, clusters.len(), &pilots, query)
+        Self::by_pilots(&clusters, bytes, clusters.len(), &pilots, parts, query)
     }
 
     /// Has searches look into all of some clusters.
@@ -90,15 +97,23 @@ impl Reach {
     /// where those do not tell: most data takes few, and to look into all would take longer than all else.
     pub(super) fn by_pilots<'a>(
         clusters: &Arc<Clusters>,
-        bytes: impl Fn(usize) -> ClusterBytes<'a>,
+        bytes: impl Fn(usize) -> ClusterBytes<'a> + Sync,
         few: usize,
         pilots: &[u32],
-        mut query: impl FnMut(u32) -> (u32, CodeQuery),
+        parts: &impl Parts,
+        query: impl Fn(u32) -> (u32, CodeQuery) + Sync,
     ) -> Self {
         let mut most = few.min(clusters.len());
         loop {
-            let pilots = pilots.iter().map(|pilot| query(*pilot));
-            let reach = Self::by_queries(clusters, &bytes, most, pilots);
+            let seen = parts.run(pilots.len(), |part| {
+                Self::sightings(
+                    clusters,
+                    &bytes,
+                    most,
+                    pilots[part].iter().map(|pilot| query(*pilot)),
+                )
+            });
+            let reach = Self::of(&seen);
             if most == clusters.len() || reach.is_within(most) {
                 return reach;
             }
@@ -106,13 +121,13 @@ impl Reach {
         }
     }
 
-    /// Measures it by some rows and the queries that they make, each of which looks into the `most` nearest clusters.
-    fn by_queries<'a>(
+    /// Finds the neighbours of some rows by their queries, each of which looks into the `most` nearest clusters.
+    fn sightings<'a>(
         clusters: &Arc<Clusters>,
         bytes: impl Fn(usize) -> ClusterBytes<'a>,
         most: usize,
         pilots: impl Iterator<Item = (u32, CodeQuery)>,
-    ) -> Self {
+    ) -> Sightings {
         let rows = (0..clusters.len()).map(|cluster| bytes(cluster).rows);
         let numbers = rows.clone().flat_map(|rows| rows.as_chunks().0);
         let last = numbers.map(|row| u32::from_le_bytes(*row)).max();
@@ -124,18 +139,7 @@ impl Reach {
         let mut looked_at = vec![(0, 0.0); clusters.len()];
         for (pilot, query) in pilots {
             let query = Arc::new(query);
-            let mut near = Vec::new();
-            let none = vec![0; clusters.len().div_ceil(64)];
-            choose(
-                &query,
-                clusters,
-                0,
-                Limits::most(most),
-                &none,
-                &mut Vec::new(),
-                &mut near,
-            );
-            near.sort_by(|a, b| a.distance.total_cmp(&b.distance));
+            let near = Ranking::new(clusters).next(&query, clusters, 0, Limits::most(most));
             let searched = Searched {
                 clusters: Arc::clone(clusters),
                 query,
@@ -144,12 +148,9 @@ impl Reach {
             };
             let mut search = Search::new(vec![searched], NEIGHBOURS[1] + 1);
             for (near, rank) in near.iter().zip(1..) {
-                let cluster = near.cluster as usize;
-                looked_at[cluster] = (rank, near.distance);
-                if search.may_improve(near) {
-                    search.look(near, &bytes(cluster), None);
-                }
+                looked_at[near.cluster as usize] = (rank, near.distance);
             }
+            search.look_through(&near, &bytes, Matching::All);
             let found = search.finish().into_iter();
             let found: Vec<Candidate> = found.filter(|found| found.row != pilot).collect();
             for (place, neighbours) in NEIGHBOURS.into_iter().enumerate() {
@@ -164,8 +165,17 @@ impl Reach {
                 }
             }
         }
+        seen
+    }
+
+    fn of(parts: &[Sightings]) -> Self {
         let mut reach = Self::default();
-        for (place, seen) in seen.iter_mut().enumerate() {
+        for place in 0..NEIGHBOURS.len() {
+            let seen = &mut parts
+                .iter()
+                .flat_map(|part| &part[place])
+                .copied()
+                .collect::<Vec<_>>();
             for (halving, clusters) in reach.clusters[place].iter_mut().enumerate() {
                 let missed = seen.len() >> (halving + 1);
                 *clusters = rank_beyond(seen, missed);
@@ -243,10 +253,11 @@ fn margin_beyond(seen: &[(u32, f32)], missed: usize, clusters: u32) -> f32 {
 /// The clusters that a search in memory looks into at least, where `clusters` are enough on average.
 pub(super) fn fewest_in_memory(clusters: usize) -> usize {
     const LEAST: usize = 4;
-    clusters.div_ceil(4).max(LEAST)
+    const MOST: usize = 24;
+    clusters.div_ceil(4).clamp(LEAST, MOST)
 }
 
 /// The clusters that it looks into at most: a few queries between clumps need many.
 pub(super) fn most_in_memory(clusters: usize) -> usize {
-    3 * clusters
+    6 * clusters
 }

@@ -1,7 +1,7 @@
 //! Clustering anew: the rows of several indexes, known by their codes, become one index of finer clusters.
 //!
 //! K-means of k-means: all rows are divided into branches, and those of each branch into clusters. Rows at the border of a branch
-//! are then nearer to clusters of another, so that all rows are assigned again, three times.
+//! are then nearer to clusters of another, so that all rows are assigned again, five times.
 
 use super::assignment::Assignment;
 use super::build;
@@ -14,19 +14,19 @@ use super::nearest::{Points, few_nearest, smallest};
 use super::tree::Tree;
 use crate::vector::rabitq::{BLOCK_ROWS, RowCodeBits, encode_coded};
 
-/// Rows a cluster is to have. Twice as many make searches look at three times as many rows.
-const CLUSTER_ROWS: usize = 128;
-/// Rows from which on clusters are to have half as many. Of fewer rows that saves nothing: it takes as long to choose among the
-/// clusters.
-const ROWS_MANY: usize = 1 << 19;
+/// Mean rows of a cluster: nearly all then fit one scan block.
+const CLUSTER_ROWS: usize = 40;
+/// The same below [`ROWS_MANY`] rows, where searches scan a large part of all clusters and gain more by full blocks.
+const CLUSTER_ROWS_FEW: usize = 128;
+pub(super) const ROWS_MANY: usize = 1 << 15;
 /// Most clusters, but for those of outliers: all are compared with each other.
 const CLUSTERS_MAX: usize = 1 << 16;
 /// Iterations that divide the rows of a branch.
 const BRANCH_ITERATIONS: usize = 4;
 /// Bytes of vectors that are divided at once, at most.
 const DIVIDED_BYTES_MAX: usize = 16 << 20;
-/// Centroids that a row is compared with once it has a cluster: those nearest to that cluster's.
-const NEAR: usize = 64;
+/// Centroids that a row is compared with once it has a cluster: those nearest to that cluster's. Each number serves two iterations.
+const NEAR: [usize; 2] = [128, 64];
 /// Iterations that group centroids.
 const ITERATIONS: usize = 3;
 /// Centroids that a group is to have.
@@ -72,9 +72,12 @@ pub(super) fn recluster(rows: &Coded<'_, impl Source>, bits: RowCodeBits) -> Ind
     if !ordinary.is_empty() {
         clustering.assign(&ordinary);
         drop(ordinary);
-        for _ in 0..2 {
+        for count in NEAR {
             clustering.recentre();
-            clustering.reassign();
+            let near = clustering.near(count);
+            clustering.reassign(&near);
+            clustering.recentre();
+            clustering.reassign(&near);
         }
     }
     for around in outliers {
@@ -89,8 +92,8 @@ pub(super) fn recluster(rows: &Coded<'_, impl Source>, bits: RowCodeBits) -> Ind
 /// Rows that a cluster is to have of so many.
 pub(super) fn cluster_rows(rows: usize) -> usize {
     let wanted = match rows >= ROWS_MANY {
-        true => CLUSTER_ROWS / 2,
-        false => CLUSTER_ROWS,
+        true => CLUSTER_ROWS,
+        false => CLUSTER_ROWS_FEW,
     };
     wanted.max(rows.div_ceil(CLUSTERS_MAX))
 }
@@ -190,13 +193,12 @@ impl<S: Source> Clustering<'_, S> {
     }
 
     /// Gives each row to the nearest of the centroids near its cluster.
-    fn reassign(&mut self) {
+    fn reassign(&mut self, near: &[Vec<u32>]) {
         let dims = self.rows.dims;
-        let near = self.near();
         let members = self.clear();
         let (mut vectors, mut tile) = (Vec::new(), Vec::new());
         for (rows, near) in members.iter().zip(near) {
-            let points = Points::new(chosen_rows(&self.centroids, dims, &near), dims);
+            let points = Points::new(chosen_rows(&self.centroids, dims, near), dims);
             for rows in rows.chunks(ROWS_AT_ONCE) {
                 self.rows.read(rows, &mut vectors);
                 points.compare(vectors.chunks_exact(dims), &mut tile, |at, distances| {
@@ -234,14 +236,14 @@ impl<S: Source> Clustering<'_, S> {
         }
     }
 
-    /// The centroids nearest to each, itself among them.
-    fn near(&self) -> Vec<Vec<u32>> {
+    /// The `count` centroids nearest to each, itself among them.
+    fn near(&self, count: usize) -> Vec<Vec<u32>> {
         let dims = self.rows.dims;
         let centroids = Points::new(self.centroids.chunks_exact(dims), dims);
         let (mut near, mut order) = (Vec::with_capacity(centroids.len()), Vec::new());
         let all = self.centroids.chunks_exact(dims);
         centroids.compare(all, &mut Vec::new(), |_, distances| {
-            near.push(few_nearest(distances, NEAR, &mut order).collect());
+            near.push(few_nearest(distances, count, &mut order).collect());
         });
         near
     }

@@ -2,11 +2,14 @@
 
 use std::sync::Arc;
 
-use super::choose::{Block, Limits, Near, choose, distance_to};
+use super::choose::{Limits, Near, Ranking};
 use super::clusters::{Clusters, Place};
 use super::reach::{fewest_in_memory, most_in_memory};
-use super::shortlist::{Listed, Shortlist};
-use crate::vector::rabitq::{BLOCK_ROWS, CodeQuery, scan_bytes};
+use super::scan::{ClusterBytes, Matching, Results, Scan};
+use super::shortlist::Listed;
+use super::slot_filter::SlotFilter;
+use crate::vector::kernel;
+use crate::vector::rabitq::CodeQuery;
 
 /// The share of the nearest rows that may be missed, where nobody says otherwise.
 pub const MISSED: f64 = 0.02;
@@ -35,17 +38,6 @@ pub struct Searched {
     pub missed: f64,
 }
 
-/// The bytes of one cluster, as an index has them.
-#[derive(Debug, Clone, Copy)]
-pub struct ClusterBytes<'a> {
-    /// The row in each slot, `u32` little-endian.
-    pub rows: &'a [u8],
-    /// Scan blocks.
-    pub scan: &'a [u8],
-    /// Row codes, one a slot.
-    pub codes: &'a [u8],
-}
-
 /// A row found.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Candidate {
@@ -70,37 +62,23 @@ pub struct Search {
     indexes: Vec<Progress>,
     /// Rows that may be found, in all indexes.
     matching: usize,
-    kept: Shortlist,
-    /// Rows of the cluster at hand whose codes were asked for.
-    asked: Vec<Asked>,
-    /// Rows that codes let through and the filter did not.
-    rejected: usize,
-    /// The distances of some of them, and how many each stands for.
-    rejected_distances: Vec<(f32, usize)>,
+    results: Results,
     /// The margin by which centroids may lie beyond the farthest of the nearest rows.
     margin: f32,
+    /// The margin of a search that leaves out clusters without a match.
+    filter_margin: Option<f32>,
 }
 
-/// Scan blocks that memory is asked for before they are looked at.
-const AHEAD_BLOCKS: usize = 2;
+/// Clusters that are prefetched ahead of the one being scanned.
+const AHEAD_CLUSTERS: usize = 2;
 
 /// Blocks of centroids that have the very nearest clusters, nearly always.
 const BLOCKS_FIRST: usize = 12;
 
-/// One in so many rows that do not match is compared all the same: how many lie nearer than those found tells how far
-/// the search has to go.
-const SAMPLED: usize = 8;
-/// Rows that memory is asked for before they are compared, where they lie apart.
-const AHEAD_ROWS: usize = 32;
-
 #[derive(Debug)]
 struct Progress {
     searched: Searched,
-    /// Clusters named, a bit each.
-    named: Vec<u64>,
-    n_named: usize,
-    /// Its centroids in blocks, once some were chosen.
-    blocks: Vec<Block>,
+    ranking: Ranking,
     /// Whether each row that matches was looked up: there is nothing else to find.
     is_done: bool,
 }
@@ -114,41 +92,22 @@ struct Wanted {
     for_all: usize,
 }
 
-/// A row whose code memory was asked for.
-struct Picked<'a> {
-    near: &'a Near,
-    row: &'a [u8; 4],
-    code: &'a [u8],
-    /// Rows that it stands for, whether or not they match; 0 for one that matches.
-    stands_for: usize,
-}
-
-#[derive(Debug, Clone, Copy)]
-struct Asked {
-    slot: usize,
-    matches: bool,
-}
-
 impl Search {
     /// Starts a search for the `wanted` nearest rows of all indexes: distances are alike in all spaces, and what one index
     /// has bounds what is looked at in the others.
     pub fn new(indexes: Vec<Searched>, wanted: usize) -> Self {
         let matching = indexes.iter().map(|index| index.matching).sum();
         let progress = indexes.into_iter().map(|searched| Progress {
-            named: vec![0; searched.clusters.len().div_ceil(64)],
-            n_named: 0,
-            blocks: Vec::new(),
+            ranking: Ranking::new(&searched.clusters),
             is_done: false,
             searched,
         });
         Self {
             indexes: progress.collect(),
             matching,
-            kept: Shortlist::new(wanted.min(matching)),
-            asked: Vec::with_capacity(2 * BLOCK_ROWS),
-            rejected: 0,
-            rejected_distances: Vec::new(),
+            results: Results::new(wanted.min(matching)),
             margin: f32::INFINITY,
+            filter_margin: None,
         }
     }
 
@@ -162,7 +121,7 @@ impl Search {
         let open: Vec<(usize, Wanted)> = open.map(|index| (index, self.wanted(index))).collect();
         let mut owed = vec![0; self.indexes.len()];
         for (index, wanted) in &open {
-            let n_named = self.indexes[*index].n_named;
+            let n_named = self.indexes[*index].ranking.n_taken();
             owed[*index] = wanted.for_its_part.saturating_sub(n_named);
         }
         let all_owed: usize = owed.iter().sum();
@@ -172,33 +131,24 @@ impl Search {
         // Half as many again at least, so that there are few rounds.
         let all_named: usize = open
             .iter()
-            .map(|(index, _)| self.indexes[*index].n_named)
+            .map(|(index, _)| self.indexes[*index].ranking.n_taken())
             .sum();
         let most = all_owed.max(all_named / 2);
         let mut near = Vec::new();
         for (index, wanted) in open {
             let Progress {
-                searched: Searched {
-                    clusters, query, ..
-                },
-                named,
-                n_named,
-                blocks,
-                ..
+                searched, ranking, ..
             } = &mut self.indexes[index];
-            let most = most.min(wanted.for_all.saturating_sub(*n_named).max(*n_named / 2));
-            let limits = Limits::most(most);
-            choose(
-                query,
-                clusters,
+            let n_named = ranking.n_taken();
+            let most = most.min(wanted.for_all.saturating_sub(n_named).max(n_named / 2));
+            near.extend(ranking.next(
+                &searched.query,
+                &searched.clusters,
                 index as u32,
-                limits,
-                named,
-                blocks,
-                &mut near,
-            );
+                Limits::most(most),
+            ));
         }
-        near.sort_unstable_by(|a, b| a.distance.total_cmp(&b.distance));
+        near.sort_by(|a, b| a.distance.total_cmp(&b.distance));
         let mut place = 0;
         near.retain(|near| {
             place += 1;
@@ -214,57 +164,72 @@ impl Search {
     /// Names the clusters of one index in memory, as [`Self::clusters`] does for indexes that are read: there all are named at once,
     /// for a store answers many requests as fast as one.
     ///
-    /// Queries differ in how many clusters have their nearest rows. A quarter of what it takes on average comes first; what is
-    /// found there tells how near others must be, up to three times as many as on average.
+    /// Queries differ in how many clusters have their nearest rows. A few come first; what is
+    /// found there tells how near others must be.
     pub fn clusters_in_memory(&mut self) -> Option<Vec<Near>> {
+        if self.indexes[0].is_done {
+            return None;
+        }
         let wanted = self.wanted(0).for_all;
         let Progress {
-            searched:
-                Searched {
-                    clusters,
-                    query,
-                    matching,
-                    missed,
-                },
-            named,
-            n_named,
-            blocks,
-            ..
+            searched,
+            ranking,
+            is_done,
         } = &mut self.indexes[0];
-        let margin = clusters.margin(self.kept.wanted(), *matching, *missed);
-        let is_first = *n_named == 0;
-        if margin.is_infinite() || !is_first && self.margin.is_finite() {
+        let (clusters, shortlist) = (&searched.clusters, &self.results.shortlist);
+        let margin = self.filter_margin.unwrap_or_else(|| {
+            clusters.margin(shortlist.wanted(), searched.matching, searched.missed)
+        });
+        if margin.is_infinite() {
             return self.clusters();
         }
-        let limits = if is_first {
+        let n_named = ranking.n_taken();
+        let limits = if n_named == 0 {
             Limits {
                 blocks: BLOCKS_FIRST,
                 ..Limits::most(fewest_in_memory(wanted))
             }
         } else {
             self.margin = margin;
-            let most = most_in_memory(wanted).min(clusters.len());
+            let most = most_in_memory(self.filter_margin.map_or(wanted, |_| wanted.max(n_named)));
+            let left = most.min(clusters.len()).saturating_sub(n_named);
             Limits {
-                distance: clusters.distance_within(margin, self.kept.threshold()),
-                ..Limits::most(most.saturating_sub(*n_named))
+                distance: clusters.distance_within(margin, shortlist.threshold()),
+                ..Limits::most(left.min(ranking.step()))
             }
         };
         if limits.most == 0 {
-            return self.clusters();
+            return None;
         }
-        let mut near = Vec::new();
-        choose(query, clusters, 0, limits, named, blocks, &mut near);
-        near.sort_unstable_by(|a, b| a.distance.total_cmp(&b.distance));
+        let near = ranking.next(&searched.query, clusters, 0, limits);
+        *is_done = n_named > 0 && near.len() < limits.most;
         self.note_named(&near);
-        self.indexes[0].is_done = !is_first && near.len() < limits.most;
-        Some(near)
+        (!near.is_empty()).then_some(near)
+    }
+
+    /// Leaves the clusters without a match out of a search in memory, where the filter follows the vectors.
+    ///
+    /// A query may then lie far from all matches, and no count of clusters tells when to stop: the margin alone does.
+    pub(super) fn skip_empty_clusters(&mut self, filter: &SlotFilter) {
+        let Progress {
+            searched, ranking, ..
+        } = &mut self.indexes[0];
+        let (clusters, wanted) = (&searched.clusters, self.results.shortlist.wanted());
+        let density = searched.matching as f64 / filter.candidate_rows.max(1) as f64;
+        let margin = clusters.margin(
+            wanted,
+            (density * clusters.rows() as f64) as usize,
+            searched.missed,
+        );
+        if margin.is_finite() && 4 * filter.candidate_rows < 3 * clusters.rows() {
+            ranking.exclude(&filter.empty);
+            self.filter_margin = Some(margin);
+        }
     }
 
     fn note_named(&mut self, near: &[Near]) {
         for near in near {
-            let progress = &mut self.indexes[near.index as usize];
-            progress.named[near.cluster as usize / 64] |= 1 << (near.cluster % 64);
-            progress.n_named += 1;
+            self.indexes[near.index as usize].ranking.take(near.cluster);
         }
     }
 
@@ -278,198 +243,106 @@ impl Search {
                     missed,
                     ..
                 },
-            n_named,
+            ranking,
             ..
         } = &self.indexes[index];
+        let n_named = ranking.n_taken();
         if *matching == 0 {
             return Wanted::default();
         }
         // The nearest of the rows that match are some of the nearest rows: of a hundred times as many where one in a
         // hundred matches. Once some were found, those that do not match tell better.
-        let most = self.kept.wanted();
-        let neighbours = if *n_named == 0 {
+        let most = self.results.shortlist.wanted();
+        let neighbours = if n_named == 0 {
             most as f64 * clusters.rows() as f64 / *matching as f64
         } else {
-            let threshold = self.kept.threshold();
-            let nearer = self.rejected_distances.iter();
-            let nearer = nearer.filter(|(distance, _)| *distance < threshold);
-            (most + nearer.map(|(_, rows)| rows).sum::<usize>()) as f64
+            (most + self.results.nearer_rejected()) as f64
         };
         let holding = |neighbours: f64| {
             let wanted = clusters.clusters_near(neighbours, *missed);
-            match self.kept.is_full() {
+            match self.results.shortlist.is_full() {
                 true => wanted,
                 false => wanted.max(2 * n_named).min(clusters.len()),
             }
         };
         let part = *matching as f64 / self.matching as f64;
+        let for_all = holding(neighbours);
         Wanted {
-            for_its_part: holding(neighbours * part),
-            for_all: holding(neighbours),
+            for_its_part: if part < 1.0 {
+                holding(neighbours * part)
+            } else {
+                for_all
+            },
+            for_all,
         }
     }
 
     /// Whether a cluster may have a row nearer than those found; if not, it need not be looked at.
     pub fn may_improve(&self, near: &Near) -> bool {
-        let threshold = self.kept.threshold();
-        near.bound < threshold
-            && (self.margin.is_infinite() || {
-                let clusters = &self.indexes[near.index as usize].searched.clusters;
-                near.distance < clusters.distance_within(self.margin, threshold)
-            })
+        let clusters = &self.indexes[near.index as usize].searched.clusters;
+        may_improve(
+            near,
+            clusters,
+            self.margin,
+            self.results.shortlist.threshold(),
+        )
     }
 
-    /// Asks memory for the scan codes of the cluster that is looked at next, or for the first of them. Clusters lie apart,
-    /// and each waited for takes as long as looking at it.
-    pub fn expect(&self, near: &Near, scan: &[u8]) {
-        let query = &self.indexes[near.index as usize].searched.query;
-        let first = AHEAD_BLOCKS * scan_bytes(BLOCK_ROWS, query.placed().len());
-        CodeQuery::prefetch(&scan[..first.min(scan.len())]);
-    }
-
-    /// Looks at the rows of a cluster that are `matching`; at all where it is `None`.
+    /// Scans a cluster for the rows that are `matching`; for all where that is `None`.
     ///
-    /// Bytes that are missing are rows that are not found: whoever read them has proved them.
+    /// Missing bytes are rows that are not found: the reader has verified them.
     pub fn look(
         &mut self,
         near: &Near,
         bytes: &ClusterBytes,
         matching: Option<&dyn Fn(u32) -> bool>,
     ) {
-        let Searched {
-            clusters, query, ..
-        } = &self.indexes[near.index as usize].searched;
-        let query = Arc::clone(query);
-        let cluster = Slots {
-            rows: bytes.rows.as_chunks().0,
-            codes: bytes.codes,
-            row_bytes: clusters.row_bytes(),
-        };
-        let block_bytes = scan_bytes(BLOCK_ROWS, query.placed().len());
-        for (block_idx, block) in bytes.scan.chunks_exact(block_bytes).enumerate() {
-            let ahead = (block_idx + AHEAD_BLOCKS) * block_bytes;
-            if let Some(ahead) = bytes.scan.get(ahead..ahead + block_bytes) {
-                CodeQuery::prefetch(ahead);
-            }
-            let threshold = self.kept.threshold();
-            let mut survivors = query.survivors(block, near.centroid_distance, threshold);
-            let before = self.asked.len();
-            while survivors != 0 {
-                let slot = block_idx * BLOCK_ROWS + survivors.trailing_zeros() as usize;
-                survivors &= survivors - 1;
-                let matches =
-                    matching.is_none_or(|matching| cluster.row(slot).is_some_and(matching));
-                self.rejected += usize::from(!matches);
-                if matches || self.rejected.is_multiple_of(SAMPLED) {
-                    CodeQuery::prefetch(cluster.code(slot).unwrap_or_default());
-                    self.asked.push(Asked { slot, matches });
-                }
-            }
-            // Codes arrive while the next block is scanned, unless that would be scanned in vain.
-            let ready = if self.kept.is_full() {
-                before
-            } else {
-                self.asked.len()
-            };
-            self.refine(&query, near, cluster, ready);
-        }
-        self.refine(&query, near, cluster, self.asked.len());
+        self.look_through(
+            std::slice::from_ref(near),
+            |_| *bytes,
+            matching.map_or(Matching::All, Matching::Rows),
+        );
     }
 
-    /// Compares the first `count` rows asked for.
-    fn refine(&mut self, query: &CodeQuery, near: &Near, cluster: Slots, count: usize) {
-        for Asked { slot, matches } in self.asked.drain(..count) {
-            let (Some(row), Some(code)) = (cluster.rows.get(slot), cluster.code(slot)) else {
-                continue;
-            };
-            let estimate = query.estimate(code, near.centroid_distance);
-            if matches {
-                let row = u32::from_le_bytes(*row);
-                self.kept
-                    .push(estimate, query.deviations(), (near.index, row));
-            } else if estimate.distance < self.kept.threshold() {
-                self.rejected_distances.push((estimate.distance, SAMPLED));
-            }
-        }
-    }
-
-    /// Looks at the rows that match in some clusters of one index: `matching` has a bit for each of its slots, 64 a word. Where few
-    /// rows match, the others cost next to nothing. Gives the number of rows that were looked at.
-    pub fn pick<'a>(
+    /// Scans those of some clusters of one index that may have a nearer row, as [`Self::look`] does; returns the bytes scanned.
+    pub fn look_through<'a>(
         &mut self,
-        near: &'a [Near],
-        matching: &[u64],
+        near: &[Near],
         bytes: impl Fn(usize) -> ClusterBytes<'a>,
+        matching: Matching<'_>,
     ) -> usize {
-        let Some(first) = near.first() else {
+        let Some(index) = near.first().map(|near| near.index) else {
             return 0;
         };
         let Searched {
             clusters, query, ..
-        } = &self.indexes[first.index as usize].searched;
-        let (clusters, query) = (Arc::clone(clusters), Arc::clone(query));
-        let mut n_rows = 0;
-        let mut picked: Vec<Picked<'_>> = Vec::with_capacity(2 * AHEAD_ROWS + BLOCK_ROWS);
+        } = &self.indexes[index as usize].searched;
+        let mut scan = Scan::new(query, index, clusters.row_bytes(), &mut self.results);
+        let prefetch = |near: &Near| {
+            let cluster = near.cluster as usize;
+            if matching.sparse_in(&clusters.slots(cluster)).is_none() {
+                ClusterBytes::prefetch(bytes(cluster).scan);
+            }
+            if let Matching::Rows(_) = matching {
+                kernel::prefetch(bytes(cluster).rows);
+            }
+        };
+        let mut ahead = near.iter();
+        ahead.by_ref().take(AHEAD_CLUSTERS).for_each(prefetch);
+        let mut n_bytes = 0;
         for near in near {
-            let slots = clusters.slots(near.cluster as usize);
-            if slots.is_empty() || !self.may_improve(near) {
-                continue;
+            let threshold = scan.threshold();
+            let is_worth = |near: &&Near| may_improve(near, clusters, self.margin, threshold);
+            if let Some(ahead) = ahead.next().filter(is_worth) {
+                prefetch(ahead);
             }
-            let bytes = bytes(near.cluster as usize);
-            let cluster = Slots {
-                rows: bytes.rows.as_chunks().0,
-                codes: bytes.codes,
-                row_bytes: clusters.row_bytes(),
-            };
-            let mut ask = |slot: usize, stands_for: usize| {
-                if let (Some(row), Some(code)) = (cluster.rows.get(slot), cluster.code(slot)) {
-                    n_rows += 1;
-                    CodeQuery::prefetch(code);
-                    picked.push(Picked {
-                        near,
-                        row,
-                        code,
-                        stands_for,
-                    });
-                }
-            };
-            // One row of each cluster stands for all of them, wherever it lies.
-            ask(slots.start % slots.len(), slots.len());
-            for first in slots.clone().step_by(64) {
-                let count = (slots.end - first).min(64);
-                let mut matching = word_at(matching, first) & (u64::MAX >> (64 - count));
-                while matching != 0 {
-                    ask(first - slots.start + matching.trailing_zeros() as usize, 0);
-                    matching &= matching - 1;
-                }
-            }
-            if picked.len() >= 2 * AHEAD_ROWS {
-                let ready = picked.len() - AHEAD_ROWS;
-                self.compare(&query, picked.drain(..ready));
+            if is_worth(&near) {
+                let cluster = near.cluster as usize;
+                n_bytes += scan.cluster(near, clusters.slots(cluster), &bytes(cluster), matching);
             }
         }
-        self.compare(&query, picked.into_iter());
-        n_rows
-    }
-
-    fn compare<'a>(&mut self, query: &CodeQuery, picked: impl Iterator<Item = Picked<'a>>) {
-        for Picked {
-            near,
-            row,
-            code,
-            stands_for,
-        } in picked
-        {
-            let estimate = query.estimate(code, near.centroid_distance);
-            if stands_for == 0 {
-                let row = u32::from_le_bytes(*row);
-                self.kept
-                    .push(estimate, query.deviations(), (near.index, row));
-            } else if estimate.distance < self.kept.threshold() {
-                self.rejected_distances
-                    .push((estimate.distance, stands_for));
-            }
-        }
+        scan.finish();
+        n_bytes
     }
 
     /// Looks at some rows of one cluster by their row codes alone: `codes` has those of the whole cluster. Whoever does so
@@ -484,17 +357,16 @@ impl Search {
         } = &mut self.indexes[index as usize];
         *is_done = true;
         let first_slot = clusters.slots(cluster).start;
-        let centroid_distance = distance_to(query, clusters.centroid(cluster));
-        let cluster = Slots {
-            rows: &[],
-            codes,
-            row_bytes: clusters.row_bytes(),
-        };
+        let centroid_distance =
+            kernel::distance_squared(query.placed(), clusters.centroid(cluster));
+        let (row_bytes, shortlist) = (clusters.row_bytes(), &mut self.results.shortlist);
         for place in places {
-            if let Some(code) = cluster.code(place.slot as usize - first_slot) {
+            let start = (place.slot as usize - first_slot) * row_bytes;
+            if let Some(code) = codes.get(start..start + row_bytes) {
                 let estimate = query.estimate(code, centroid_distance);
-                self.kept
-                    .push(estimate, query.deviations(), (index, place.row));
+                if estimate.least(query.deviations()) <= shortlist.threshold() {
+                    shortlist.push(estimate, query.deviations(), (index, place.row));
+                }
             }
         }
     }
@@ -507,35 +379,18 @@ impl Search {
             index: listed.row.0,
             row: listed.row.1,
         };
-        self.kept.into_sorted().into_iter().map(candidate).collect()
+        self.results
+            .shortlist
+            .into_sorted()
+            .into_iter()
+            .map(candidate)
+            .collect()
     }
 }
 
-/// 64 bits of a list from some place on; beyond its end there are none.
-fn word_at(bits: &[u64], first: usize) -> u64 {
-    let word = |at: usize| bits.get(at).copied().unwrap_or(0);
-    let (at, shift) = (first / 64, first % 64);
-    match shift {
-        0 => word(at),
-        _ => word(at) >> shift | word(at + 1) << (64 - shift),
-    }
-}
-
-/// The slots of one cluster, counted from its first.
-#[derive(Clone, Copy)]
-struct Slots<'a> {
-    rows: &'a [[u8; 4]],
-    codes: &'a [u8],
-    row_bytes: usize,
-}
-
-impl<'a> Slots<'a> {
-    fn code(self, slot: usize) -> Option<&'a [u8]> {
-        self.codes
-            .get(slot * self.row_bytes..(slot + 1) * self.row_bytes)
-    }
-
-    fn row(self, slot: usize) -> Option<u32> {
-        self.rows.get(slot).map(|row| u32::from_le_bytes(*row))
-    }
+/// Whether a cluster may have a row below `threshold`, and its centroid lies within `margin` of it.
+#[inline]
+fn may_improve(near: &Near, clusters: &Clusters, margin: f32, threshold: f32) -> bool {
+    near.bound < threshold
+        && (margin.is_infinite() || near.distance < clusters.distance_within(margin, threshold))
 }

@@ -1,6 +1,6 @@
 //! The rows that codes leave to choose from.
 
-use crate::vector::TopK;
+use super::cutoff::{Cutoff, SortKey};
 use crate::vector::rabitq::Estimate;
 
 /// Rows that may be among the nearest few, as far as codes tell.
@@ -11,7 +11,7 @@ use crate::vector::rabitq::Estimate;
 /// dense clump in a wide cluster.
 #[derive(Debug)]
 pub(super) struct Shortlist {
-    nearest: TopK<()>,
+    nearest: Cutoff,
     rows: Vec<Listed>,
     /// Rows that are kept at most.
     most: usize,
@@ -32,8 +32,8 @@ impl Shortlist {
     /// Makes an empty one for the `wanted` nearest rows.
     pub(super) fn new(wanted: usize) -> Self {
         Self {
-            nearest: TopK::new(wanted),
-            rows: Vec::new(),
+            nearest: Cutoff::new(wanted),
+            rows: Vec::with_capacity(128),
             // Rows that are equal, or nearly so, would all be compared: then some do.
             most: 4 * wanted + 216,
         }
@@ -46,15 +46,16 @@ impl Shortlist {
 
     /// Whether as many rows as are wanted were seen.
     pub(super) fn is_full(&self) -> bool {
-        self.nearest.is_full()
+        self.threshold() < f32::INFINITY
     }
 
     /// About how far the farthest of the nearest rows is; infinite until there are as many as are wanted.
     pub(super) fn threshold(&self) -> f32 {
-        self.nearest.threshold()
+        self.nearest.value()
     }
 
-    /// Offers a row; its distance is taken to be so many standard deviations off at most.
+    /// Adds a row; its distance is taken to be so many standard deviations off at most.
+    #[inline(always)]
     pub(super) fn push(&mut self, estimate: Estimate, deviations: f32, row: (u32, u32)) {
         let Estimate {
             distance,
@@ -62,12 +63,9 @@ impl Shortlist {
             rounding,
         } = estimate;
         let margin = deviations * deviation;
-        let least = distance - margin - rounding;
-        if least > self.threshold() {
-            return;
-        }
+        let least = estimate.least(deviations);
         // The least of many estimates are those that are too low, by rows with the coarsest codes.
-        self.nearest.push(distance + 0.5 * margin + rounding, ());
+        self.nearest.push(distance + 0.5 * margin + rounding);
         self.rows.push(Listed {
             distance,
             least,
@@ -82,7 +80,8 @@ impl Shortlist {
         let threshold = self.threshold();
         self.rows.retain(|listed| listed.least <= threshold);
         if self.rows.len() > self.most {
-            self.rows.select_nth_unstable_by(self.most, Listed::order);
+            self.rows
+                .select_nth_unstable_by_key(self.most, Listed::order);
             self.rows.truncate(self.most);
         }
     }
@@ -90,14 +89,13 @@ impl Shortlist {
     /// The kept rows, nearest first.
     pub(super) fn into_sorted(mut self) -> Vec<Listed> {
         self.prune();
-        self.rows.sort_unstable_by(Listed::order);
+        self.rows.sort_unstable_by_key(Listed::order);
         self.rows
     }
 }
 
 impl Listed {
-    fn order(&self, other: &Self) -> std::cmp::Ordering {
-        let by_distance = self.distance.total_cmp(&other.distance);
-        by_distance.then_with(|| self.row.cmp(&other.row))
+    fn order(&self) -> (SortKey, u32) {
+        (SortKey::new(self.distance, self.row.0), self.row.1)
     }
 }

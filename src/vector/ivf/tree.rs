@@ -1,5 +1,6 @@
 //! Centroids in two levels: a row is compared with some parents, then with the children of the nearest few.
 
+use super::cutoff::{LANES, kth_smallest};
 use super::kmeans::{self, Lloyd, chosen_rows};
 use super::nearest::{Points, smallest};
 use super::neighbours::Neighbours;
@@ -157,9 +158,9 @@ impl Tree {
         members.iter_mut().for_each(Vec::clear);
         let rows = rows.chunks_exact(self.dims);
         self.parents.compare(rows, tile, |row_idx, distances| {
-            for parent in few_smallest(distances, self.within) {
-                members[parent].push(row_idx as u32);
-            }
+            few_smallest(distances, self.within, |parent| {
+                members[parent].push(row_idx as u32)
+            });
         });
     }
 
@@ -203,22 +204,16 @@ impl Scratch {
     }
 }
 
-/// The places of the `PARENTS_NEAR` smallest distances at most, those that are no more than `within` above the smallest.
-fn few_smallest(distances: &[f32], within: f32) -> impl Iterator<Item = usize> + use<> {
-    let mut kept = [(f32::INFINITY, 0); PARENTS_NEAR];
+/// Calls `each` with the places of the `PARENTS_NEAR` smallest distances at most, those that are no more than `within` above the smallest.
+fn few_smallest(distances: &[f32], within: f32, mut each: impl FnMut(usize)) {
+    let (nearest, least) = smallest(distances);
+    let most = kth_smallest::<{ PARENTS_NEAR / LANES }>(distances).min(least + within);
+    let (mut places, mut count) = ([nearest; PARENTS_NEAR + 1], 1);
     for (place, distance) in distances.iter().enumerate() {
-        if *distance < kept[PARENTS_NEAR - 1].0 {
-            let mut at = PARENTS_NEAR - 1;
-            while at > 0 && *distance < kept[at - 1].0 {
-                kept[at] = kept[at - 1];
-                at -= 1;
-            }
-            kept[at] = (*distance, place);
-        }
+        places[count.min(PARENTS_NEAR)] = place;
+        count += usize::from((*distance <= most) & (place != nearest));
     }
-    let count = distances.len().min(PARENTS_NEAR);
-    let most = kept[0].0 + within;
-    let near = kept.into_iter().take(count);
-    near.take_while(move |(distance, _)| *distance <= most)
-        .map(|(_, place)| place)
+    places[..count.min(PARENTS_NEAR)]
+        .iter()
+        .for_each(|place| each(*place));
 }

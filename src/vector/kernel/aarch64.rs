@@ -7,7 +7,7 @@ use std::arch::aarch64::{
 use std::arch::is_aarch64_feature_detected;
 
 use super::codes::Line;
-use super::row_kernels::{PREFETCH_AHEAD, row_kernels};
+use super::row_kernels::{prefetch_distance, row_kernels};
 use super::{Kernels, LANES, Panels, codes, products};
 
 pub(super) static NEON: Kernels = Kernels {

@@ -13,6 +13,7 @@
 use std::sync::OnceLock;
 
 pub(in crate::vector) mod codes;
+mod hadamard;
 mod products;
 #[cfg(all(any(target_arch = "aarch64", target_arch = "x86_64"), not(miri)))]
 mod row_kernels;
@@ -27,6 +28,7 @@ mod aarch64;
 mod x86_64;
 
 use codes::CodeKernels;
+pub(super) use hadamard::hadamard;
 pub(super) use products::Panels;
 use products::ProductKernel;
 
@@ -78,6 +80,7 @@ pub fn available() -> impl Iterator<Item = &'static Kernels> {
 static ACTIVE: OnceLock<&'static Kernels> = OnceLock::new();
 
 /// Returns the set in use: the fastest this processor can run, unless another was chosen. The choice is made once.
+#[inline]
 pub fn active() -> &'static Kernels {
     ACTIVE.get_or_init(|| available().next().unwrap_or(&scalar::SCALAR))
 }
@@ -106,13 +109,52 @@ pub fn selected() -> &'static str {
 
 /// Asks memory for values that are read soon. Where the standard library has no way to ask, it does nothing.
 #[inline]
-pub(super) fn prefetch<T>(values: &[T]) {
+pub fn prefetch<T>(values: &[T]) {
     #[cfg(all(target_arch = "x86_64", not(miri)))]
-    for line in values.chunks(64 / size_of::<T>()) {
-        x86_64::prefetch(line.as_ptr().cast());
+    {
+        let (start, mut offset) = (values.as_ptr(), 0);
+        while offset < size_of_val(values) {
+            x86_64::prefetch(start.wrapping_byte_add(offset).cast());
+            offset += 64;
+        }
     }
     #[cfg(not(all(target_arch = "x86_64", not(miri))))]
     let _ = values;
+}
+
+/// Computes the squared length of a vector.
+#[inline]
+pub(super) fn norm_squared(vector: &[f32]) -> f32 {
+    let mut sum = [0.0];
+    active().dot(vector, vector, &mut sum);
+    sum[0]
+}
+
+/// Computes the squared euclidean distance of two vectors.
+#[inline]
+pub(super) fn distance_squared(a: &[f32], b: &[f32]) -> f32 {
+    let mut sum = [0.0];
+    active().l2_squared(a, b, &mut sum);
+    sum[0]
+}
+
+/// Runs plain loops in the widest registers in use: `work`, and all that is inlined into it, is compiled a second time for AVX2.
+/// Results are the same to the last bit, as the compiler neither fuses nor reorders arithmetic.
+#[inline(always)]
+pub(super) fn vectorized<T>(work: impl FnOnce() -> T) -> T {
+    #[cfg(all(target_arch = "x86_64", not(miri)))]
+    if has_avx2() {
+        // SAFETY: the processor has AVX2.
+        return unsafe { x86_64::with_avx2(work) };
+    }
+    work()
+}
+
+/// Whether the set in use needs AVX2 and FMA, as all of this architecture do but the scalar one.
+#[cfg(all(target_arch = "x86_64", not(miri)))]
+#[inline]
+fn has_avx2() -> bool {
+    !std::ptr::eq(active(), &scalar::SCALAR)
 }
 
 impl Kernels {
@@ -125,6 +167,7 @@ impl Kernels {
     ///
     /// # Panics
     /// Where `rows.len() != out.len() * query.len()`.
+    #[inline]
     pub fn dot(&self, query: &[f32], rows: &[f32], out: &mut [f32]) {
         assert_shape(query, rows, out);
         // SAFETY: the shapes were just checked, and a reachable set is supported by this processor.
@@ -135,6 +178,7 @@ impl Kernels {
     ///
     /// # Panics
     /// Where `rows.len() != out.len() * query.len()`.
+    #[inline]
     pub fn l2_squared(&self, query: &[f32], rows: &[f32], out: &mut [f32]) {
         assert_shape(query, rows, out);
         // SAFETY: the shapes were just checked, and a reachable set is supported by this processor.
@@ -158,6 +202,7 @@ impl Kernels {
 ///
 /// # Panics
 /// Where they are not: a caller's mistake, and reading on would leave the slice.
+#[inline]
 #[track_caller]
 pub(super) fn assert_shape(query: &[f32], rows: &[f32], out: &[f32]) {
     assert_eq!(

@@ -1,15 +1,19 @@
 //! Dot products of many rows with many points.
 
-use std::array;
-
 use super::codes::Line;
 use super::{Kernels, LANES};
+
+/// Dimensions of a tile.
+const TILE_DIMS: usize = 8;
+
+/// A few dimensions of a block of rows.
+pub(super) type Tile<const ROWS: usize> = [[f32; TILE_DIMS]; ROWS];
 
 /// Points side by side: a line holds one dimension of 16 of them, and a panel all dimensions.
 #[derive(Debug, Default)]
 pub(in crate::vector) struct Panels {
     dims: usize,
-    /// `[panels, dims]`; what is beyond the last point is zero.
+    /// `[panels, dims]`, padded with zeros to whole panels and tiles.
     lines: Vec<Line<[f32; LANES]>>,
 }
 
@@ -23,12 +27,13 @@ impl Panels {
     /// # Panics
     /// Where a point has another length.
     pub(in crate::vector) fn new<'a>(points: impl Iterator<Item = &'a [f32]>, dims: usize) -> Self {
-        let mut lines = Vec::new();
+        let padded = dims.next_multiple_of(TILE_DIMS);
+        let mut lines = Vec::with_capacity(points.size_hint().0.div_ceil(LANES) * padded);
         for (idx, point) in points.enumerate() {
             assert_eq!(point.len(), dims, "points of equal dimensions");
-            let (start, lane) = (idx / LANES * dims, idx % LANES);
+            let (start, lane) = (idx / LANES * padded, idx % LANES);
             if lane == 0 {
-                lines.resize(start + dims, Line([0.0; LANES]));
+                lines.resize(start + padded, Line([0.0; LANES]));
             }
             for (Line(line), x) in lines[start..].iter_mut().zip(point) {
                 line[lane] = *x;
@@ -39,7 +44,7 @@ impl Panels {
 
     /// Products of a row: one for each point, and some more at the end.
     pub(in crate::vector) fn width(&self) -> usize {
-        self.lines.len() / self.dims.max(1) * LANES
+        self.lines.len() / self.dims.max(1).next_multiple_of(TILE_DIMS) * LANES
     }
 }
 
@@ -59,37 +64,46 @@ impl Kernels {
 
 /// Computes the products of `ROWS` rows at a time; `block_products` has those of a block with a panel. Each is summed in the
 /// order of dimensions, with one rounding a term: the same to the last bit however many rows there are, and on every processor.
+#[inline(always)]
 pub(super) fn products<const ROWS: usize>(
     points: &Panels,
     rows: &[&[f32]],
     out: &mut [f32],
-    block_products: impl Fn(&[[f32; ROWS]], &[Line<[f32; LANES]>], &mut [[f32; LANES]; ROWS]),
+    block_products: impl Fn(
+        &[Tile<ROWS>],
+        &[[Line<[f32; LANES]>; TILE_DIMS]],
+        &mut [[f32; LANES]; ROWS],
+    ),
 ) {
-    let (width, dims) = (points.width(), points.dims);
+    let (width, tiles) = (points.width(), points.dims.div_ceil(TILE_DIMS));
     if points.lines.is_empty() {
         return;
     }
-    let blocks = transposed::<ROWS>(rows, dims);
+    let blocks = tiled::<ROWS>(rows, tiles);
     let mut products = [[0.0; LANES]; ROWS];
-    for (panel_idx, panel) in points.lines.chunks_exact(dims).enumerate() {
-        let blocks = blocks.chunks_exact(dims);
-        for (block, out) in blocks.zip(out.chunks_mut(ROWS * width)) {
+    for (panel_idx, panel) in points.lines.as_chunks().0.chunks(tiles).enumerate() {
+        for (block_idx, block) in blocks.chunks(tiles).enumerate() {
             block_products(block, panel, &mut products);
-            for (products, out) in products.iter().zip(out.chunks_exact_mut(width)) {
-                out[panel_idx * LANES..][..LANES].copy_from_slice(products);
+            for (products, row) in products.iter().zip(block_idx * ROWS..rows.len()) {
+                out[row * width + panel_idx * LANES..][..LANES].copy_from_slice(products);
             }
         }
     }
 }
 
-/// Arranges rows in blocks, `[blocks, dims]`, the last filled up with its last row: one pointer then reads all rows of a block, where
-/// a pointer to each would take more registers than there are.
-fn transposed<const ROWS: usize>(rows: &[&[f32]], dims: usize) -> Vec<[f32; ROWS]> {
-    let mut blocks = vec![[0.0; ROWS]; rows.len().div_ceil(ROWS) * dims];
-    for (rows, block) in rows.chunks(ROWS).zip(blocks.chunks_exact_mut(dims)) {
-        let rows: [&[f32]; ROWS] = array::from_fn(|row| &rows[row.min(rows.len() - 1)][..dims]);
-        for (dim, line) in block.iter_mut().enumerate() {
-            *line = array::from_fn(|row| rows[row][dim]);
+/// Copies rows into blocks, `[blocks, tiles]`, padded with zeros: one pointer then reads all rows of a block, where a pointer to each
+/// would take more registers than there are.
+#[inline(always)]
+fn tiled<const ROWS: usize>(rows: &[&[f32]], tiles: usize) -> Vec<Tile<ROWS>> {
+    let mut blocks = vec![[[0.0; TILE_DIMS]; ROWS]; rows.len().div_ceil(ROWS) * tiles];
+    for (row_idx, row) in rows.iter().enumerate() {
+        let block = &mut blocks[row_idx / ROWS * tiles..][..tiles];
+        let (whole, rest) = row.as_chunks();
+        for (tile, components) in block.iter_mut().zip(whole) {
+            tile[row_idx % ROWS] = *components;
+        }
+        if let Some(tile) = block.get_mut(whole.len()) {
+            tile[row_idx % ROWS][..rest.len()].copy_from_slice(rest);
         }
     }
     blocks

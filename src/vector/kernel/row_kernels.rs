@@ -3,7 +3,17 @@
 /// Components ahead of the one being read that are asked for: 8 KiB, where hardware alone stops short.
 /// Measured on rows of 32 to 768 components from memory: a third to twice as fast as without, and faster
 /// than walking several rows side by side.
-pub(super) const PREFETCH_AHEAD: usize = 2_048;
+const PREFETCH_AHEAD: usize = 2_048;
+
+/// Components to prefetch ahead in a batch of rows: none in a short one, where that would load unrelated memory.
+#[inline]
+pub(super) fn prefetch_distance(rows: &[f32]) -> usize {
+    if rows.len() > PREFETCH_AHEAD {
+        PREFETCH_AHEAD
+    } else {
+        0
+    }
+}
 
 /// Defines `dot`, `l2_squared`, `dot_and_norm` and `products` for the instruction set of `$features`, whose registers have room for
 /// a sum of `Lanes` for each of `$rows` rows.
@@ -16,17 +26,19 @@ macro_rules! row_kernels {
     ($features:literal, $rows:literal) => {
         #[target_feature(enable = $features)]
         pub(super) fn dot(query: &[f32], rows: &[f32], out: &mut [f32]) {
-            let dims = query.len();
+            let (dims, ahead) = (query.len(), prefetch_distance(rows));
             for (row_idx, slot) in out.iter_mut().enumerate() {
-                *slot = row_sum::<false>(query, &rows[row_idx * dims..(row_idx + 1) * dims]);
+                let row = &rows[row_idx * dims..(row_idx + 1) * dims];
+                *slot = row_sum::<false>(query, row, ahead);
             }
         }
 
         #[target_feature(enable = $features)]
         pub(super) fn l2_squared(query: &[f32], rows: &[f32], out: &mut [f32]) {
-            let dims = query.len();
+            let (dims, ahead) = (query.len(), prefetch_distance(rows));
             for (row_idx, slot) in out.iter_mut().enumerate() {
-                *slot = row_sum::<true>(query, &rows[row_idx * dims..(row_idx + 1) * dims]);
+                let row = &rows[row_idx * dims..(row_idx + 1) * dims];
+                *slot = row_sum::<true>(query, row, ahead);
             }
         }
 
@@ -37,21 +49,23 @@ macro_rules! row_kernels {
             dots: &mut [f32],
             norms: &mut [f32],
         ) {
-            let dims = query.len();
+            let (dims, ahead) = (query.len(), prefetch_distance(rows));
             for (row_idx, (dot, norm)) in dots.iter_mut().zip(norms).enumerate() {
                 let row = &rows[row_idx * dims..(row_idx + 1) * dims];
-                (*dot, *norm) = row_dot_and_norm(query, row);
+                (*dot, *norm) = row_dot_and_norm(query, row, ahead);
             }
         }
 
         #[target_feature(enable = $features)]
         pub(super) fn products(points: &Panels, rows: &[&[f32]], out: &mut [f32]) {
-            products::products(points, rows, out, |rows: &[[f32; $rows]], points, out| {
+            products::products::<$rows>(points, rows, out, |tiles, points, out| {
                 let mut sums = [zeros(); $rows];
-                for (rows, Line(points)) in rows.iter().zip(points) {
-                    let points = load(points);
-                    for (sum, x) in sums.iter_mut().zip(rows) {
-                        *sum = multiply_add(splat(*x), points, *sum);
+                for (tile, lines) in tiles.iter().zip(points) {
+                    for (dim, Line(points)) in lines.iter().enumerate() {
+                        let points = load(points);
+                        for (sum, row) in sums.iter_mut().zip(tile) {
+                            *sum = multiply_add(splat(row[dim]), points, *sum);
+                        }
                     }
                 }
                 for (out, sum) in out.iter_mut().zip(sums) {
@@ -63,12 +77,12 @@ macro_rules! row_kernels {
         /// Sums products, or squared differences where `IS_L2`.
         #[inline]
         #[target_feature(enable = $features)]
-        fn row_sum<const IS_L2: bool>(query: &[f32], row: &[f32]) -> f32 {
+        fn row_sum<const IS_L2: bool>(query: &[f32], row: &[f32], ahead: usize) -> f32 {
             let (query_blocks, query_tail) = query.as_chunks::<LANES>();
             let (row_blocks, row_tail) = row.as_chunks::<LANES>();
             let mut sum = zeros();
             for (query, row) in query_blocks.iter().zip(row_blocks) {
-                prefetch(row.as_ptr().wrapping_add(PREFETCH_AHEAD));
+                prefetch(row.as_ptr().wrapping_add(ahead));
                 sum = add_term::<IS_L2>(load(query), load(row), sum);
             }
             if !row_tail.is_empty() {
@@ -79,12 +93,12 @@ macro_rules! row_kernels {
 
         #[inline]
         #[target_feature(enable = $features)]
-        fn row_dot_and_norm(query: &[f32], row: &[f32]) -> (f32, f32) {
+        fn row_dot_and_norm(query: &[f32], row: &[f32], ahead: usize) -> (f32, f32) {
             let (query_blocks, query_tail) = query.as_chunks::<LANES>();
             let (row_blocks, row_tail) = row.as_chunks::<LANES>();
             let (mut dot, mut norm) = (zeros(), zeros());
             for (query, row) in query_blocks.iter().zip(row_blocks) {
-                prefetch(row.as_ptr().wrapping_add(PREFETCH_AHEAD));
+                prefetch(row.as_ptr().wrapping_add(ahead));
                 let x = load(row);
                 dot = multiply_add(load(query), x, dot);
                 norm = multiply_add(x, x, norm);

@@ -27,9 +27,10 @@ fn dot(query: &[f32], rows: &[f32], out: &mut [f32]) {
 }
 
 fn products(points: &Panels, rows: &[&[f32]], out: &mut [f32]) {
-    super::products::products(points, rows, out, |row: &[[f32; 1]], points, [out]| {
+    super::products::products::<1>(points, rows, out, |row, points, [out]| {
         *out = [0.0; LANES];
-        for ([x], Line(points)) in row.iter().zip(points) {
+        let row = row.as_flattened().as_flattened();
+        for (x, Line(points)) in row.iter().zip(points.as_flattened()) {
             for (sum, y) in out.iter_mut().zip(points) {
                 *sum = x.mul_add(*y, *sum);
             }

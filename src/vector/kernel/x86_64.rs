@@ -46,6 +46,11 @@ pub(super) fn prefetch(address: *const f32) {
     unsafe { _mm_prefetch::<_MM_HINT_T0>(address.cast()) }
 }
 
+#[target_feature(enable = "avx2")]
+pub(super) fn with_avx2<T>(work: impl FnOnce() -> T) -> T {
+    work()
+}
+
 /// Adds 8 lanes: halves, then quarters, then the last two.
 #[inline]
 #[target_feature(enable = "avx")]
@@ -64,7 +69,7 @@ mod avx512 {
     };
 
     use super::super::codes::Line;
-    use super::super::row_kernels::{PREFETCH_AHEAD, row_kernels};
+    use super::super::row_kernels::{prefetch_distance, row_kernels};
     use super::super::{LANES, Panels, products};
     use super::{add_lanes_256, prefetch};
 
@@ -137,7 +142,7 @@ mod avx2 {
     };
 
     use super::super::codes::Line;
-    use super::super::row_kernels::{PREFETCH_AHEAD, row_kernels};
+    use super::super::row_kernels::{prefetch_distance, row_kernels};
     use super::super::{LANES, Panels, products};
     use super::{add_lanes_256, prefetch};
 

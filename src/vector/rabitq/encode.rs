@@ -51,7 +51,7 @@ impl RowCodeBits {
 
     /// Widest distance between levels, in standard deviations of the components: it loses least where they are
     /// normally distributed (Max 1960), and rotation makes them so.
-    fn step(self) -> f32 {
+    pub fn step(self) -> f32 {
         match self {
             Self::Four => 0.3352,
             Self::Eight => 0.0308,
@@ -133,12 +133,17 @@ fn encode(
     for (block, rows) in placed.chunks(BLOCK_ROWS * dims).enumerate() {
         let (planes, factors) = push_block(dims, scan);
         for (row, placed) in rows.chunks_exact(dims).enumerate() {
-            encoder.take(placed);
-            let row_idx = block * BLOCK_ROWS + row;
-            let (offset, step_min) = known(row_idx, placed, encoder.norm_squared);
-            encoder.write_signs(row, planes);
-            encoder.scan_factors(offset).write(row, factors);
-            encoder.append_row_code(bits, offset, step_min, codes);
+            kernel::vectorized(
+                #[inline(always)]
+                || {
+                    encoder.take(placed);
+                    let row_idx = block * BLOCK_ROWS + row;
+                    let (offset, step_min) = known(row_idx, placed, encoder.norm_squared);
+                    encoder.write_signs(row, planes);
+                    encoder.scan_factors(offset).write(row, factors);
+                    encoder.append_row_code(bits, offset, step_min, codes);
+                },
+            );
         }
     }
 }
@@ -147,6 +152,7 @@ fn encode(
 ///
 /// # Panics
 /// Panics on bytes too short for a row code.
+#[inline]
 pub(super) fn split_row_code(code: &[u8]) -> (&[u8], f32, f32) {
     let (components, factors) = code
         .split_last_chunk::<ROW_FACTOR_BYTES>()
@@ -171,6 +177,7 @@ fn push_block(dims: usize, scan: &mut Vec<u8>) -> (&mut [u8], &mut [u8]) {
 }
 
 /// The distance between two levels of a row code.
+#[inline]
 pub fn step(code: &[u8]) -> f32 {
     let (_, _, multiply) = split_row_code(code);
     0.5 * multiply.abs()
@@ -192,10 +199,10 @@ pub fn decode(code: &[u8], residual: &mut [f32]) -> f32 {
             .iter_mut()
             .zip(levels.as_chunks::<32>().0)
         {
-            for (at, [ab, cd]) in levels.as_chunks::<2>().0.iter().enumerate() {
-                let halves = [ab & 15, ab >> 4, cd & 15, cd >> 4];
-                for (quarter, level) in halves.into_iter().enumerate() {
-                    slots[16 * quarter + at] = factor * (f32::from(level) - 7.5);
+            for (quarter, slots) in slots.as_chunks_mut::<16>().0.iter_mut().enumerate() {
+                for (slot, packed) in slots.iter_mut().zip(levels.as_chunks::<2>().0) {
+                    let level = u16::from_le_bytes(*packed) >> (4 * quarter) & 15;
+                    *slot = factor * (f32::from(level) - 7.5);
                 }
             }
         }
@@ -226,6 +233,7 @@ impl<'a> Encoder<'a> {
     }
 
     /// Takes the next row.
+    #[inline(always)]
     fn take(&mut self, placed: &[f32]) {
         let components = placed.iter().zip(self.centroid);
         for (slot, (y, c)) in self.residual.iter_mut().zip(components) {
@@ -234,6 +242,7 @@ impl<'a> Encoder<'a> {
         self.norm_squared = self.dot(&self.residual, &self.residual);
     }
 
+    #[inline(always)]
     fn dot(&self, a: &[f32], b: &[f32]) -> f32 {
         let mut dot = [0.0];
         self.kernels.dot(a, b, &mut dot);
@@ -241,15 +250,26 @@ impl<'a> Encoder<'a> {
     }
 
     /// Writes the signs of the residual into a block's planes.
+    #[inline(always)]
     fn write_signs(&self, row: usize, planes: &mut [u8]) {
         let at = plane_position(row);
-        let planes = planes.as_chunks_mut::<BLOCK_ROWS>().0.iter_mut();
-        for (plane, components) in planes.zip(self.residual.as_chunks::<8>().0) {
-            let bits = components.iter().enumerate();
-            plane[at] = bits.fold(0, |byte, (bit, r)| byte | u8::from(*r > 0.0) << bit);
+        let planes = planes
+            .as_chunks_mut::<BLOCK_ROWS>()
+            .0
+            .as_chunks_mut::<4>()
+            .0;
+        for (planes, components) in planes.iter_mut().zip(self.residual.as_chunks::<32>().0) {
+            let mut signs = 0_u32;
+            for (bit, r) in components.iter().enumerate() {
+                signs |= u32::from(*r > 0.0) << bit;
+            }
+            for (plane, byte) in planes.iter_mut().zip(signs.to_le_bytes()) {
+                plane[at] = byte;
+            }
         }
     }
 
+    #[inline(always)]
     fn scan_factors(&mut self, offset: f32) -> ScanFactors {
         if self.norm_squared == 0.0 {
             return ScanFactors {
@@ -276,6 +296,7 @@ impl<'a> Encoder<'a> {
         }
     }
 
+    #[inline(always)]
     fn append_row_code(
         &mut self,
         bits: RowCodeBits,
@@ -285,17 +306,21 @@ impl<'a> Encoder<'a> {
     ) {
         let levels = bits.levels_a_sign();
         self.round_to_grid(levels, bits.step(), step_min);
-        let code = |point: &f32| nearest_bits(point + (levels - 0.5)) as u8;
+        let code = |point: f32| nearest_bits(point + (levels - 0.5));
         match bits {
-            RowCodeBits::Eight => codes.extend(self.grid.iter().map(code)),
+            RowCodeBits::Eight => codes.extend(self.grid.iter().map(|point| code(*point) as u8)),
             RowCodeBits::Four => {
                 // As `Kernels::product_4` reads them.
                 for points in self.grid.as_chunks::<64>().0 {
-                    let [a, b, c, d] = [0, 16, 32, 48].map(|at| &points[at..at + 16]);
-                    for at in 0..16 {
-                        codes.push(code(&a[at]) | code(&b[at]) << 4);
-                        codes.push(code(&c[at]) | code(&d[at]) << 4);
+                    let mut packed = [[0; 2]; 16];
+                    for (at, packed) in packed.iter_mut().enumerate() {
+                        let nibble = |quarter: usize| {
+                            (code(points[16 * quarter + at]) & 15) << (4 * quarter)
+                        };
+                        *packed =
+                            ((nibble(0) | nibble(1) | nibble(2) | nibble(3)) as u16).to_le_bytes();
                     }
+                    codes.extend_from_slice(packed.as_flattened());
                 }
             }
         }
@@ -317,6 +342,7 @@ impl<'a> Encoder<'a> {
     ///
     /// Levels lie `step_min` apart at least: how far off an estimate may be is told by that distance, and a row is not known better
     /// than by the code that it comes from.
+    #[inline(always)]
     fn round_to_grid(&mut self, levels: f32, step: f32, step_min: f32) {
         let deviation = (self.norm_squared / self.residual.len() as f32).sqrt();
         let farthest = largest_size(&self.residual).min(deviation * step * levels);

@@ -21,7 +21,7 @@ const GRID_DEVIATION: f32 = 0.32;
 pub const ROUNDING: f32 = 1.0 / (1 << 20) as f32;
 
 /// Estimate of a row's distance by its row code.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Default)]
 pub struct Estimate {
     /// The distance.
     pub distance: f32,
@@ -29,6 +29,14 @@ pub struct Estimate {
     pub deviation: f32,
     /// Largest error by rounding.
     pub rounding: f32,
+}
+
+impl Estimate {
+    /// The lower bound of the distance, so many standard deviations below the estimate.
+    #[inline]
+    pub fn least(&self, deviations: f32) -> f32 {
+        self.distance - deviations * self.deviation - self.rounding
+    }
 }
 
 /// A query rotated once, ready for every cluster of every segment of its space.
@@ -117,6 +125,7 @@ impl CodeQuery {
     ///
     /// # Panics
     /// Where `block` is no scan block of this space's dimensions.
+    #[inline(always)]
     pub fn survivors(&self, block: &[u8], centroid_distance: f32, threshold: f32) -> u64 {
         self.survivors_within(self.deviations, block, centroid_distance, threshold)
     }
@@ -125,6 +134,7 @@ impl CodeQuery {
     ///
     /// # Panics
     /// Where `block` is no scan block of this space's dimensions.
+    #[inline(always)]
     pub fn survivors_within(
         &self,
         deviations: f32,
@@ -155,6 +165,7 @@ impl CodeQuery {
     ///
     /// # Panics
     /// Panics where `row_code` is no row code of this space's dimensions.
+    #[inline(always)]
     pub fn distance(&self, row_code: &[u8], centroid_distance: f32) -> f32 {
         self.estimate(row_code, centroid_distance).distance
     }
@@ -163,6 +174,7 @@ impl CodeQuery {
     ///
     /// # Panics
     /// Panics where `row_code` is no row code of this space's dimensions.
+    #[inline(always)]
     pub fn estimate(&self, row_code: &[u8], centroid_distance: f32) -> Estimate {
         let (codes, add, multiply) = split_row_code(row_code);
         let (product, code_sum) = if codes.len() == self.placed.len() {

@@ -20,6 +20,8 @@
 
 use std::f32::consts::FRAC_1_SQRT_2;
 
+use crate::vector::kernel;
+
 const ROUNDS: usize = 4;
 
 #[derive(Debug, Clone)]
@@ -49,6 +51,7 @@ impl Rotation {
     }
 
     /// Rotates `vector`, `[n]`, in place.
+    #[inline(always)]
     pub(super) fn apply(&self, vector: &mut [f32]) {
         let n = vector.len();
         for (round, factors) in self.factors.chunks_exact(n).enumerate() {
@@ -56,7 +59,7 @@ impl Rotation {
                 *component *= factor;
             }
             let start = window_start(round, n, self.window);
-            transform(&mut vector[start..start + self.window]);
+            kernel::hadamard(&mut vector[start..start + self.window]);
             if self.window < n {
                 mix_halves(vector);
             }
@@ -79,44 +82,7 @@ fn word(seed: u64, k: u64) -> u64 {
     z ^ (z >> 31)
 }
 
-/// The Walsh-Hadamard transform without its scale, of a power of two from 64 on.
-fn transform(vector: &mut [f32]) {
-    for eight in vector.as_chunks_mut::<8>().0 {
-        *eight = butterflies::<4>(butterflies::<2>(butterflies::<1>(*eight)));
-    }
-    // Two steps in one pass: half the loads and stores.
-    let mut span = 8;
-    while 4 * span <= vector.len() {
-        for quarters in vector.chunks_exact_mut(4 * span) {
-            let (first, second) = quarters.split_at_mut(2 * span);
-            let ((a, b), (c, d)) = (first.split_at_mut(span), second.split_at_mut(span));
-            for (((a, b), c), d) in a.iter_mut().zip(b).zip(c).zip(d) {
-                let (ab, a_b, cd, c_d) = (*a + *b, *a - *b, *c + *d, *c - *d);
-                (*a, *b, *c, *d) = (ab + cd, a_b + c_d, ab - cd, a_b - c_d);
-            }
-        }
-        span *= 4;
-    }
-    if span < vector.len() {
-        let (low, high) = vector.split_at_mut(span);
-        for (u, v) in low.iter_mut().zip(high) {
-            (*u, *v) = (*u + *v, *u - *v);
-        }
-    }
-}
-
-/// One step of the transform in registers: sums and differences of components `SPAN` apart.
-#[inline]
-fn butterflies<const SPAN: usize>(x: [f32; 8]) -> [f32; 8] {
-    std::array::from_fn(|at| {
-        if at & SPAN == 0 {
-            x[at] + x[at ^ SPAN]
-        } else {
-            x[at ^ SPAN] - x[at]
-        }
-    })
-}
-
+#[inline(always)]
 fn mix_halves(vector: &mut [f32]) {
     let (low, high) = vector.split_at_mut(vector.len() / 2);
     for (u, v) in low.iter_mut().zip(high) {

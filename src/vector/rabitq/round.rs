@@ -16,6 +16,7 @@ pub(super) fn nearest_bits(x: f32) -> u32 {
 }
 
 /// The largest of the numbers without their signs; 0 where there are none.
+#[inline(always)]
 pub(super) fn largest_size(numbers: &[f32]) -> f32 {
     // Without signs, bits are ordered as numbers are, and the order in which integers are compared is free.
     let sizes = numbers.iter().map(|x| x.abs().to_bits().cast_signed());

@@ -97,6 +97,17 @@ impl Space {
     pub fn place(&self, vector: &[f32], out: &mut [f32]) {
         assert_eq!(vector.len(), self.dims(), "a vector of the space");
         assert_eq!(out.len(), self.padded_dims(), "a vector of padded length");
+        kernel::vectorized(
+            #[inline(always)]
+            || {
+                self.centre(vector, out);
+                self.rotation.apply(out);
+            },
+        );
+    }
+
+    #[inline(always)]
+    fn centre(&self, vector: &[f32], out: &mut [f32]) {
         let scale = match self.metric {
             DistanceMetric::Cosine => match length(vector) {
                 0.0 => 0.0,
@@ -119,7 +130,6 @@ impl Space {
                 *slot = (x * shrink) as f32;
             }
         }
-        self.rotation.apply(out);
     }
 
     /// What a row's distance has beyond the squared euclidean distance in this space.

@@ -120,6 +120,7 @@ impl Kernels {
     ///
     /// # Panics
     /// Where the block has other dimensions than the tables.
+    #[inline]
     pub(in crate::vector) fn survivors(
         &self,
         block: &[u8],
@@ -143,6 +144,7 @@ impl Kernels {
     ///
     /// # Panics
     /// Where there is not one code for each level.
+    #[inline]
     pub(in crate::vector) fn product_4(&self, levels: &[Line<[i16; 32]>], codes: &[u8]) -> i64 {
         assert_eq!(levels.len() * 16, codes.len(), "a code for each level");
         // SAFETY: the shapes were just checked, and a reachable set is supported by this processor.
@@ -153,6 +155,7 @@ impl Kernels {
     ///
     /// # Panics
     /// Where there is not one code for each level.
+    #[inline]
     pub(in crate::vector) fn product_8(&self, levels: &[Line<[i16; 32]>], codes: &[u8]) -> i64 {
         assert_eq!(levels.len() * 32, codes.len(), "a code for each level");
         // SAFETY: the shapes were just checked, and a reachable set is supported by this processor.

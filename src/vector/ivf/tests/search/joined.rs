@@ -9,7 +9,8 @@ use super::{
 use crate::types::DistanceMetric::{self, Cosine, EuclideanSquared};
 use crate::vector::PreparedQuery;
 use crate::vector::ivf::{
-    Assignment, ClusterBytes, Clusters, Joint, MISSED, Search, Searched, Source,
+    Assignment, ClusterBytes, Clusters, Joint, MISSED, Matching, Search, Searched, SlotFilter,
+    Source,
 };
 use crate::vector::rabitq::{RowCodeBits, Space};
 
@@ -68,16 +69,8 @@ fn found(
         let (index, row) = joint.row(number);
         is_in(&filters[index], row)
     };
-    let mut search = Search::new(vec![searched], 10);
-    while let Some(near) = search.clusters_in_memory() {
-        for near in near {
-            if search.may_improve(&near) {
-                let bytes = joint.bytes(near.cluster as usize);
-                search.look(&near, &bytes, Some(&matches));
-            }
-        }
-    }
-    let found = search.finish().into_iter();
+    let search = Search::new(vec![searched], 10);
+    let found = joint.scan(search, Matching::Rows(&matches)).0.into_iter();
     found.map(|found| joint.row(found.row)).collect()
 }
 
@@ -155,7 +148,7 @@ fn joined_indexes_are_searched_as_one_and_find_what_each_has() {
 
 /// The nearest clusters tell how many others a query needs.
 #[test]
-fn search_in_memory_looks_into_fewer_clusters_and_finds_as_much() {
+fn search_in_memory_looks_into_fewer_clusters_and_keeps_the_target_recall() {
     // A clump that is many times as large as a cluster.
     let vectors = clumps(ROWS, DIMS, 1, 5);
     for metric in [Cosine, EuclideanSquared] {
@@ -195,7 +188,69 @@ fn search_in_memory_looks_into_fewer_clusters_and_finds_as_much() {
         }
         let told = format!("{metric:?}: {looked_at:?} clusters, {hits:?} found");
         assert!(looked_at[1] < looked_at[0], "{told}");
-        assert!(hits[1] * 100 >= hits[0] * 99, "{told}");
+        let all = 10 * ROWS.div_ceil(200);
+        assert!(hits[1] as f64 >= (1.0 - MISSED) * all as f64, "{told}");
+    }
+}
+
+#[test]
+fn large_joined_index_keeps_its_recall_through_the_graph_under_every_kind_of_filter() {
+    const MANY: usize = 170_000;
+    let mut vectors = clumps(MANY + 60, 64, 800, 11);
+    let held_out = (0..60).map(|n| {
+        vectors
+            .drain(n * 2_800 * 64..(n * 2_800 + 1) * 64)
+            .collect()
+    });
+    let queries: Vec<Vec<f32>> = held_out.collect();
+    let (made, parts) = (make(EuclideanSquared, &vectors, 64), [vectors]);
+    let joint = Joint::new(&made.space, RowCodeBits::Eight, &[&made], None).expect("few rows");
+    assert!(joint.clusters().graph().is_some());
+    // Runs of 1,000 rows follow the clumps; single rows do not.
+    for (one_in, run) in [
+        (1, 1),
+        (4, 1),
+        (5_000, 1),
+        (2, 1_000),
+        (4, 1_000),
+        (100, 1_000),
+    ] {
+        let filters = [bitmap(MANY, |row| (row / run).is_multiple_of(one_in))];
+        let rows = (0..MANY as u32).filter(|row| is_in(&filters[0], *row));
+        let (matching, test) = (rows.clone().count(), |row| is_in(&filters[0], row));
+        let slots = SlotFilter::new(
+            joint.clusters(),
+            rows.filter_map(|row| joint.slots().place(row)),
+        );
+        let partial = (one_in == 4).then(|| partial(&joint, &filters));
+        let mut ways = vec![
+            (&joint, Matching::Rows(&test)),
+            (&joint, Matching::Slots(&slots)),
+        ];
+        ways.extend(partial.as_ref().map(|partial| (partial, Matching::All)));
+        let (mut hits, mut bytes) = (vec![0; ways.len()], vec![0; ways.len()]);
+        for query in &queries {
+            let expected = nearest(EuclideanSquared, &parts, query, &filters);
+            for (way, (index, rows)) in ways.iter().enumerate() {
+                let searched = Searched {
+                    clusters: Arc::clone(index.clusters()),
+                    ..searched(&made, query, matching)
+                };
+                let (found, n_bytes) = index.scan(Search::new(vec![searched], 10), *rows);
+                assert!(found.len() >= 10 && found.iter().all(|found| test(found.row)));
+                hits[way] += found
+                    .iter()
+                    .filter(|found| expected.contains(&(0, found.row)))
+                    .count();
+                bytes[way] += n_bytes;
+            }
+        }
+        let told = format!("one in {one_in}, runs of {run}: {hits:?} of 600, {bytes:?} bytes");
+        assert!(hits.iter().all(|hits| *hits >= 570), "{told}");
+        assert!(
+            one_in != 100 || 10 * bytes[1] < bytes[0],
+            "empty clusters are skipped: {told}"
+        );
     }
 }
 

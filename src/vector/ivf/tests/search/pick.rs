@@ -2,18 +2,27 @@
 
 use super::{DIMS, Made, ROWS, Sample, bitmap, is_in, sample, search, searched};
 use crate::types::DistanceMetric::EuclideanSquared;
-use crate::vector::ivf::{Candidate, Search};
+use crate::vector::ivf::{Candidate, Matching, Place, Search, SlotFilter};
 
 /// Searches one index for the rows of a filter by the slots in which they lie.
 fn pick(made: &Made, query: &[f32], most: usize, filter: &[u64]) -> Vec<Candidate> {
     let rows = made.rows.as_chunks::<4>().0;
-    let slots = bitmap(rows.len(), |slot| {
-        is_in(filter, u32::from_le_bytes(rows[slot]))
+    let places = rows.iter().zip(0..).map(|(row, slot)| Place {
+        slot,
+        row: u32::from_le_bytes(*row),
     });
-    let matching = slots.iter().map(|word| word.count_ones() as usize).sum();
+    let places = places.filter(|place| is_in(filter, place.row));
+    let (matching, slots) = (
+        places.clone().count(),
+        SlotFilter::new(&made.clusters, places),
+    );
     let mut search = Search::new(vec![searched(made, query, matching)], most);
     while let Some(near) = search.clusters() {
-        search.pick(&near, &slots, |cluster| made.bytes(cluster));
+        search.look_through(
+            &near,
+            |cluster| made.bytes(cluster),
+            Matching::Slots(&slots),
+        );
     }
     search.finish()
 }

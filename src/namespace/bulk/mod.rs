@@ -1,0 +1,298 @@
+//! Bulk loads: batches of upserts become segments without passing through the log.
+//!
+//! Owns: which batches are buffered and which are logged, their order, and the memory of all loads. Must not know: HTTP, file
+//! formats. Read [`BulkLoad::write`] first, then `commit.rs`. Protocol: `docs/decisions/0009-bulk-loads-write-segments.md`.
+
+mod commit;
+mod run;
+
+use std::sync::Arc;
+
+use tokio::sync::oneshot;
+
+use self::run::{Batch, Run};
+use super::bind::bind;
+use super::compact::MergePause;
+use super::{Engine, IdempotencyKey};
+use crate::error::{Error, ErrorKind, Result};
+use crate::format::segment::SegmentDraft;
+use crate::runtime::clock::sleep_ms;
+use crate::types::NamespaceName;
+use crate::types::document::{WriteBatch, WriteOutcome};
+
+/// Memory that a run reserves, as a multiple of its rows: they are sorted, encoded as Parquet, and indexed. Measured with
+/// shuffled ids, the allocator's reserve included.
+const MEMORY_TIMES: u64 = 6;
+/// Longest wait for that memory, milliseconds.
+pub(super) const MEMORY_WAIT_MS: u64 = 30_000;
+/// Time in which a run has to fill, milliseconds. The rest of a slower load is logged, so that it holds up neither merges nor
+/// other loads.
+const RUN_AGE_MS: u64 = 20_000;
+/// Consecutive runs that may fall back to the log until the rest of the load is logged: other writers keep the namespace busy.
+const FALLBACKS_MAX: u32 = 2;
+/// Time for which a logged write is retried, milliseconds: flushes make room within seconds.
+const PATIENCE_MS: u64 = 120_000;
+const RETRY_MS: u64 = 200;
+const RETRY_MS_MAX: u64 = 2_000;
+
+/// A bulk load into one namespace. Batches take effect in their order; all are durable once [`Self::flush`] returns.
+#[derive(Debug)]
+pub struct BulkLoad {
+    engine: Engine,
+    name: NamespaceName,
+    /// The run that is being filled.
+    run: Option<Run>,
+    /// The run that is being written meanwhile.
+    writing: Option<oneshot::Receiver<RunOutcome>>,
+    /// A merge between a run's claim and its commit would void the run.
+    pause: Option<MergePause>,
+    logged_bytes: u64,
+    fallbacks: u32,
+    is_slow: bool,
+    commits: Vec<WriteOutcome>,
+}
+
+#[derive(Debug)]
+struct RunOutcome {
+    commits: Vec<WriteOutcome>,
+    is_logged: bool,
+    error: Option<Error>,
+}
+
+impl BulkLoad {
+    /// Starts a load; the first batch creates the namespace where there is none.
+    pub fn new(engine: &Engine, name: &NamespaceName) -> Self {
+        Self {
+            engine: engine.clone(),
+            name: name.clone(),
+            run: None,
+            writing: None,
+            pause: None,
+            logged_bytes: 0,
+            fallbacks: 0,
+            is_slow: false,
+            commits: Vec::new(),
+        }
+    }
+
+    /// Takes the outcomes of the commits since the last call, those that an idempotency key repeated included.
+    pub fn take_commits(&mut self) -> Vec<WriteOutcome> {
+        std::mem::take(&mut self.commits)
+    }
+
+    /// Validates a batch, and buffers or commits it.
+    ///
+    /// Errors: `InvalidRequest` with the detail `row` for a row of this batch, after which the load can go on; otherwise as
+    /// [`Engine::write`], possibly of an earlier batch. A cancelled call ends the load: some of the
+    /// first batches are written.
+    pub async fn write(
+        &mut self,
+        batch: &Arc<WriteBatch>,
+        key: Option<IdempotencyKey>,
+    ) -> Result<()> {
+        if !self.buffer(batch, key).await? {
+            self.flush().await?;
+            self.pause = None;
+            let outcome = log(&self.engine, &self.name, batch, key).await?;
+            self.logged_bytes += outcome.bytes_written;
+            self.commits.push(outcome);
+        }
+        Ok(())
+    }
+
+    /// Commits all buffered batches. Errors and cancellation: as [`Self::write`].
+    pub async fn flush(&mut self) -> Result<()> {
+        self.submit().await?;
+        self.wait().await
+    }
+
+    /// Bytes of a full run: one is filled while another is written.
+    fn run_bytes(&self) -> u64 {
+        let options = &self.engine.shared.options;
+        options
+            .flush_bytes
+            .min(options.bulk_bytes / (2 * MEMORY_TIMES))
+    }
+
+    /// Adds a batch to the run; `false` where it is to be logged instead.
+    async fn buffer(
+        &mut self,
+        batch: &Arc<WriteBatch>,
+        key: Option<IdempotencyKey>,
+    ) -> Result<bool> {
+        let (shared, run_bytes) = (Arc::clone(&self.engine.shared), self.run_bytes());
+        // A small load is worth no segment of its own.
+        if self.logged_bytes <= run_bytes / 4
+            || self.fallbacks >= FALLBACKS_MAX
+            || self.is_slow
+            || !is_plain(batch)
+        {
+            return Ok(false);
+        }
+        let Some(namespace) = self.engine.registry.get(&self.name) else {
+            return Ok(false);
+        };
+        let state = Arc::clone(&namespace.view().state);
+        if key.is_some_and(|key| state.keyed.iter().any(|(_, known)| known.key.0 == key.key)) {
+            return Ok(false);
+        }
+        let (schema, documents) = (Arc::clone(&state.schema), Arc::clone(batch));
+        let bound = shared
+            .compute
+            .run(move || bind(&schema, &documents))
+            .await??;
+        if bound.schema_changed {
+            return Ok(false);
+        }
+        let author = batch
+            .author
+            .clone()
+            .filter(|_| shared.options.names_authors());
+        let batch = Batch::new(bound, key);
+        let fits = |run: &Run| {
+            run.schema == state.schema
+                && run.author == author
+                && run.bytes() + batch.memory_bytes <= run_bytes
+        };
+        if !self.run.as_ref().is_none_or(fits) {
+            self.submit().await?;
+        }
+        let mut run = match self.run.take() {
+            Some(run) => run,
+            None => {
+                let Ok(memory) = shared.bulk.reserve_most(MEMORY_TIMES * run_bytes).await else {
+                    self.is_slow = true;
+                    return Ok(false);
+                };
+                Run::new(
+                    Arc::clone(&state.schema),
+                    author,
+                    shared.clock.monotonic_ms(),
+                    memory,
+                )
+            }
+        };
+        run.batches.push(batch);
+        self.is_slow = shared.clock.monotonic_ms() >= run.began_ms + RUN_AGE_MS;
+        self.run = Some(run);
+        self.pause.get_or_insert_with(|| namespace.pause_merges());
+        if self.is_slow {
+            self.submit().await?;
+        }
+        Ok(true)
+    }
+
+    /// Starts to write the run, once the one before it is committed. Where that failed, the run is dropped: a load has no gaps.
+    async fn submit(&mut self) -> Result<()> {
+        let Some(run) = self.run.take().map(Arc::new) else {
+            return Ok(());
+        };
+        let (engine, name) = (self.engine.clone(), self.name.clone());
+        let draft = async { engine.find(&name).await?.draft(&run).await }.await;
+        self.wait().await?;
+        let (sender, receiver) = oneshot::channel();
+        self.engine.shared.tasks.spawn(async move {
+            // The client may have gone.
+            let _ = sender.send(write_run(&engine, &name, run, draft).await);
+        });
+        self.writing = Some(receiver);
+        Ok(())
+    }
+
+    async fn wait(&mut self) -> Result<()> {
+        let Some(writing) = &mut self.writing else {
+            return Ok(());
+        };
+        let outcome = writing.await;
+        self.writing = None;
+        let outcome = outcome.map_err(|_| {
+            Error::outcome_unknown("the task of a bulk load ended before it answered")
+        })?;
+        self.commits.extend(outcome.commits);
+        self.fallbacks = if outcome.is_logged {
+            self.fallbacks + 1
+        } else {
+            0
+        };
+        outcome.error.map_or(Ok(()), Err)
+    }
+}
+
+/// Whether a batch has only upserts, and these depend on no stored document.
+fn is_plain(batch: &WriteBatch) -> bool {
+    let has_more = batch.is_patching()
+        || batch.is_deleting()
+        || batch.asks_documents()
+        || batch.return_affected_ids;
+    !batch.upserts.is_empty() && !has_more
+}
+
+/// Writes a run as a segment, or else through the log.
+async fn write_run(
+    engine: &Engine,
+    name: &NamespaceName,
+    run: Arc<Run>,
+    draft: Result<SegmentDraft>,
+) -> RunOutcome {
+    let as_segment = async { engine.find(name).await?.commit_run(&run, draft?).await };
+    let error = match as_segment.await {
+        Ok(commit) => {
+            return RunOutcome {
+                commits: vec![commit],
+                is_logged: false,
+                error: None,
+            };
+        }
+        Err(error) => error,
+    };
+    // Safe after an unknown outcome too: the segment's slot precedes every slot that is written from here on.
+    tracing::info!(namespace = %name, reason = %error.chain(), "bulk load falls back to the log");
+    let mut commits = Vec::new();
+    let logged = async {
+        for (at, batch) in run.batches.iter().enumerate() {
+            let run = Arc::clone(&run);
+            let upserts = engine.shared.compute.run(move || run.upserts(at)).await?;
+            commits.push(log(engine, name, &upserts, batch.key).await?);
+        }
+        Ok::<_, Error>(())
+    };
+    let error = logged.await.err().map(|error| match error.detail("row") {
+        // The row is of a batch that the caller has left behind.
+        Some(_) => Error::invalid(format!(
+            "the schema changed during the load: {}",
+            error.message()
+        )),
+        None => error,
+    });
+    RunOutcome {
+        commits,
+        is_logged: true,
+        error,
+    }
+}
+
+/// Commits a batch to the log, and waits for flushes that make room for it.
+async fn log(
+    engine: &Engine,
+    name: &NamespaceName,
+    batch: &WriteBatch,
+    key: Option<IdempotencyKey>,
+) -> Result<WriteOutcome> {
+    let clock = &engine.shared.clock;
+    let until_ms = clock.monotonic_ms() + PATIENCE_MS;
+    loop {
+        let error = match engine.write(name, batch.clone(), key).await {
+            Ok(outcome) => return Ok(outcome),
+            Err(error) => error,
+        };
+        // Writing a document again is no harm.
+        let is_transient = matches!(
+            error.kind(),
+            ErrorKind::QuotaExceeded | ErrorKind::Unavailable | ErrorKind::OutcomeUnknown
+        );
+        if !is_transient || clock.monotonic_ms() >= until_ms || !engine.ready() {
+            return Err(error);
+        }
+        sleep_ms(error.retry_after_ms().unwrap_or(RETRY_MS).min(RETRY_MS_MAX)).await;
+    }
+}

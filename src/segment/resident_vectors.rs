@@ -1,0 +1,113 @@
+//! Full vectors of a hot segment in one piece of memory, so that re-ranking reads neither the block cache nor the bucket.
+
+use std::sync::Arc;
+
+use futures::TryStreamExt;
+
+use super::reader::SegmentReader;
+use super::vectors::VectorPiece;
+use crate::error::Result;
+use crate::filter::RowMask;
+use crate::rows::vectors::decode;
+use crate::store::cache::{Purpose, ScanShare};
+use crate::types::{AttrId, VectorElement};
+use crate::vector::kernel::prefetch;
+
+/// The vectors of one attribute by row, in the width that they are stored in; zeros for a row without one.
+#[derive(Debug)]
+pub struct ResidentVectors {
+    element: VectorElement,
+    row_bytes: usize,
+    bytes: Vec<u8>,
+}
+
+impl ResidentVectors {
+    /// Bytes of one vector.
+    pub fn row_bytes(&self) -> usize {
+        self.row_bytes
+    }
+
+    /// Prefetches the vector of a row.
+    pub fn prefetch(&self, row: u32) {
+        prefetch(self.stored(row).unwrap_or_default());
+    }
+
+    /// The vector of a row, decoded into `scratch` where it is not stored as `f32`; `None` beyond the last row.
+    pub fn get<'a>(&'a self, row: u32, scratch: &'a mut Vec<f32>) -> Option<&'a [f32]> {
+        let stored = self.stored(row)?;
+        let is_native = cfg!(target_endian = "little") && self.element == VectorElement::F32;
+        if is_native && let Ok(vector) = bytemuck::try_cast_slice(stored) {
+            return Some(vector);
+        }
+        scratch.clear();
+        decode(self.element, stored, scratch);
+        Some(scratch)
+    }
+
+    fn stored(&self, row: u32) -> Option<&[u8]> {
+        let start = row as usize * self.row_bytes;
+        self.bytes.get(start..start + self.row_bytes)
+    }
+
+    fn copy(&mut self, piece: &VectorPiece) {
+        let places = self
+            .bytes
+            .chunks_exact_mut(self.row_bytes)
+            .skip(piece.rows().start as usize);
+        for (row, place) in piece.rows().zip(places) {
+            let vector = piece
+                .at(row)
+                .and_then(|at| piece.bytes().chunks_exact(self.row_bytes).nth(at));
+            if let Some(vector) = vector {
+                place.copy_from_slice(vector);
+            }
+        }
+    }
+}
+
+impl SegmentReader {
+    /// The full vectors of an attribute, where they are in memory.
+    pub fn resident_vectors(&self, attr: AttrId) -> Option<Arc<ResidentVectors>> {
+        self.cache()
+            .codes((self.shortcuts(), attr.0), || self.key_of_vectors(attr))
+    }
+
+    /// Loads the full vectors of an attribute, where the cache has memory to spare.
+    ///
+    /// Errors: as `vectors`. Cancel safe.
+    pub async fn load_vectors(&self, attr: AttrId) -> Result<()> {
+        let footer = self.footer().await?;
+        let Some(pages) = footer.vector_pages(attr) else {
+            return Ok(());
+        };
+        let (element, dims, n_rows) = (
+            pages.element(),
+            pages.dims() as usize,
+            footer.rows() as usize,
+        );
+        let row_bytes = dims * element.bytes();
+        let n_bytes = n_rows as u64 * row_bytes as u64;
+        if n_bytes > self.cache().vectors_room_bytes() || self.resident_vectors(attr).is_some() {
+            return Ok(());
+        }
+        let mut vectors = ResidentVectors {
+            element,
+            row_bytes,
+            bytes: vec![0; n_rows * row_bytes],
+        };
+        let (all, uncached) = (RowMask::all(n_rows), Purpose::Scan(ScanShare::new(0)));
+        let mut windows = self
+            .vectors(attr, dims, &all, &uncached, |pieces| Ok(pieces.to_vec()))
+            .await?;
+        while let Some(pieces) = windows.try_next().await? {
+            pieces.iter().for_each(|piece| vectors.copy(piece));
+        }
+        self.cache()
+            .keep_vectors(&self.key_of_vectors(attr), Arc::new(vectors), n_bytes);
+        Ok(())
+    }
+
+    fn key_of_vectors(&self, attr: AttrId) -> Arc<str> {
+        format!("{}#{}/vectors", self.path(), attr.0).into()
+    }
+}
