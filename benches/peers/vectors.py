@@ -5,7 +5,8 @@
 SERVER is the release binary, SEARCH that of `benches/nearest.rs`, which searches the server's bucket without HTTP. A
 FOLDER has `base.npy` (also gzipped), `queries.npy` and the exact neighbours of each query, `truth.npy` or `gt.npy`; with
 `topic.npy` or `photo.npy`, a group of alike rows for each row, searches are also filtered by it. The set is loaded over
-HTTP into a server of its own, on a local directory, which is then asked until it merges no more segments; each peer has a
+HTTP as an Arrow stream, then searched in one segment and in ten. For all else it is loaded by ordinary writes
+into a server of its own, on a local directory, which is then asked until it merges no more segments; each peer has a
 process of its own and gets the rows through a pipe. All are asked one query at a time, in rounds that take turns.
 
 Printed: CPU per query (of Elacsym over HTTP that of the whole server), p50 and p99 as the client sees them, recall (mean,
@@ -18,7 +19,6 @@ import base64
 import binascii
 import contextlib
 import gzip
-import http.client
 import importlib.util
 import io
 import json
@@ -46,6 +46,8 @@ SHARES = 10_000
 SENT_APART = 1 << 20
 NAMESPACE = "/v2/namespaces/vectors"
 STATS = "/v1/namespaces/vectors/stats"
+# The low-memory settings of docs/operating.md.
+LEAN = {"ELACSYM_BULK__MEMORY_BYTES": str(192 << 20), "MIMALLOC_ALLOW_THP": "0", "MIMALLOC_PURGE_DELAY": "0"}
 # Not forked: a child would begin with the memory of this process.
 PROCESSES = multiprocessing.get_context("spawn")
 
@@ -67,11 +69,39 @@ def memory(process, what):
 class Client:
     """One connection to a server."""
 
+    # With `write`, all that Arrow asks of a file.
+    closed = False
+
     def __init__(self, port):
         self.socket = socket.create_connection(("127.0.0.1", port))
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
 
     def ask(self, method, path, body=""):
+        return json.loads(self.exchange(method, path, body))
+
+    def receive(self):
+        """Reads the status and the body of an answer; http.client would take longer than the server does."""
+        answer = b""
+        while (start := answer.find(b"\r\n\r\n") + 4) < 4:
+            answer += self.more()
+        length = answer.index(b"content-length: ") + 16
+        end = start + int(answer[length : answer.index(b"\r", length)])
+        while len(answer) < end:
+            answer += self.more()
+        return int(answer[9:12]), answer[start:]
+
+    def more(self):
+        received = self.socket.recv(1 << 16)
+        assert received, "the server closed the connection"
+        return received
+
+    def write(self, chunk):
+        """Sends a chunk of a streamed body."""
+        if len(chunk):
+            for part in (b"%x\r\n" % len(chunk), chunk, b"\r\n"):
+                self.socket.sendall(part)
+
+    def exchange(self, method, path, body):
         head = f"{method} {path} HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\n"
         # In one piece: http.client sends head and body apart, and the server would wake twice.
         body = body.encode() if isinstance(body, str) else body
@@ -80,12 +110,10 @@ class Client:
         while True:
             for part in request:
                 self.socket.sendall(part)
-            answer = http.client.HTTPResponse(self.socket, method=method)
-            answer.begin()
-            text = answer.read()
-            if answer.status != 429:
-                assert answer.status == 200, text
-                return json.loads(text)
+            status, text = self.receive()
+            if status != 429:
+                assert status == 200, text
+                return text
             # Documents come faster than they are indexed: as the official clients do.
             time.sleep(0.1)
 
@@ -123,10 +151,10 @@ class Search:
         spent = cpu_seconds(self.process) - before
         return spent / len(queries), answers[:, 0] / 1e9, answers[:, 1:]
 
-    def settle(self, queries):
-        """Asks until codes that are searched often are joined."""
+    def settle(self, queries, conditions=()):
+        """Asks until codes that are searched often are joined, and a filter that repeats has its index."""
         for _ in range(WARM_ROUNDS):
-            self.ask(queries, 10)
+            self.ask(queries, 10, conditions)
         wait_idle(self.process)
 
     def stop(self):
@@ -137,12 +165,13 @@ class Search:
 class Server:
     """Elacsym as a process of its own."""
 
-    def __init__(self, binary, folder):
+    def __init__(self, binary, folder, environment=None):
         with socket.socket() as free:
             free.bind(("127.0.0.1", 0))
             self.port = free.getsockname()[1]
         self.process = subprocess.Popen(
             [binary, "serve", "--listen", f"127.0.0.1:{self.port}", "--storage-url", f"file://{folder}"],
+            env=os.environ | (environment or {}),
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,
         )
@@ -211,17 +240,45 @@ def fill(server, base, attributes):
                 server.client.ask("POST", NAMESPACE, body.result())
             body = following
         server.client.ask("POST", NAMESPACE, body.result())
+    flushed(server, "elacsym by writes", base, began)
+
+
+def fill_in_bulk(server, base, attributes, name):
+    """Loads the batches that peers get as one Arrow stream."""
+    import pyarrow
+
+    schema, client = arrow(next(batches(base, attributes))).schema, server.client
+    began = time.perf_counter()
+    path = "/v1/namespaces/vectors/bulk?format=arrow&distance_metric=euclidean_squared"
+    client.socket.sendall(f"POST {path} HTTP/1.1\r\nhost: localhost\r\ntransfer-encoding: chunked\r\n\r\n".encode())
+    with pyarrow.ipc.new_stream(client, schema) as stream:
+        for batch in batches(base, attributes):
+            stream.write_batch(arrow(batch))
+    client.socket.sendall(b"0\r\n\r\n")
+    status, text = client.receive()
+    assert status == 200 and json.loads(text)["rows_upserted"] == len(base), text
+    flushed(server, name, base, began)
+
+
+def arrow(batch):
+    import pyarrow
+
+    vectors = pyarrow.FixedSizeListArray.from_arrays(batch["vector"].reshape(-1), batch["vector"].shape[1])
+    return pyarrow.record_batch({**batch, "vector": vectors})
+
+
+def flushed(server, name, base, began):
     server.client.ask("POST", "/v1/namespaces/vectors/flush")
     taken = time.perf_counter() - began
     stats = server.client.ask("GET", STATS)["segments"]
     files = stats["document_bytes"] + stats["index_bytes"]
-    loaded("elacsym", base, taken, server.cpu_seconds(), memory(server.process.pid, "VmHWM"), files)
+    loaded(name, base, taken, server.cpu_seconds(), memory(server.process.pid, "VmHWM"), files)
     print(f"  elacsym has {stats['count']} segments", flush=True)
 
 
 def loaded(name, base, taken, cpu, peak, files):
     print(
-        f"  {name:<8} loaded and indexed in {taken:6.1f} s ({len(base) / taken:6.0f} rows/s, {cpu:6.1f} s of CPU), "
+        f"  {name:<24} loaded and indexed in {taken:6.1f} s ({len(base) / taken:6.0f} rows/s, {cpu:6.1f} s of CPU), "
         f"peak {peak:4.0f} MB, " + (f"files {files / base.nbytes:.2f} x raw" if files else "no files"),
         flush=True,
     )
@@ -245,8 +302,13 @@ def bodies(queries, k, conditions=None):
 
 
 def elacsym(server, *asked):
-    requests = [(body,) for body in bodies(*asked)]
-    return "elacsym over HTTP", lambda: timed(server.client.search, requests, server.cpu_seconds)
+    requests = [("POST", f"{NAMESPACE}/query", body.encode()) for body in bodies(*asked)]
+
+    def run():
+        cpu, taken, answers = timed(server.client.exchange, requests, server.cpu_seconds)
+        return cpu, taken, [[row["id"] for row in json.loads(answer)["rows"]] for answer in answers]
+
+    return "elacsym over HTTP", run
 
 
 # Each peer has a function that loads the batches, with its files in `folder` if it keeps any. It returns another, which
@@ -288,15 +350,9 @@ def load_svs(batches, folder):
 
 def load_lancedb(batches, folder):
     import lancedb
-    import pyarrow
 
-    def tables():
-        for batch in batches:
-            flat, dims = pyarrow.array(batch["vector"].reshape(-1)), batch["vector"].shape[1]
-            vectors = pyarrow.FixedSizeListArray.from_arrays(flat, dims)
-            yield pyarrow.RecordBatch.from_arrays([pyarrow.array(batch["id"]), vectors], names=["id", "vector"])
-
-    table = lancedb.connect(folder).create_table("vectors", tables())
+    tables = (arrow({"id": batch["id"], "vector": batch["vector"]}) for batch in batches)
+    table = lancedb.connect(folder).create_table("vectors", tables)
     table.create_index("vector", config=lancedb.index.IvfRq())
 
     def tune(n_probes):
@@ -480,7 +536,7 @@ def ask_for_a_second(pipe, port, asked):
     while pipe.recv():
         answers, end = 0, time.perf_counter() + 1
         while time.perf_counter() < end:
-            client.search(asked[answers % len(asked)])
+            client.exchange("POST", f"{NAMESPACE}/query", asked[answers % len(asked)])
             answers += 1
         pipe.send(answers)
 
@@ -525,11 +581,35 @@ def filters(base, attributes, queries, truth):
             yield f"{100 * share / SHARES} % of the rows", [("share", "Lt", share)] * len(queries)
     if "topic" in attributes:
         topic = attributes["topic"]
+        for end in sorted({int(np.quantile(topic, share)) + 1 for share in (0.5, 0.1, 0.01, 0.001)}, reverse=True):
+            yield f"whole topics, {100 * (topic < end).mean():.1f} % of the rows", [("topic", "Lt", end)] * len(queries)
         topics = np.unique(topic)
         centres = np.array([base[topic == one].mean(0) for one in topics])
         farthest = [((centres - query) ** 2).sum(1).argmax() for query in queries]
         yield "the topic of the nearest row", [("topic", "Eq", int(one)) for one in topic[truth[:, 0]]]
         yield "the topic farthest away", [("topic", "Eq", int(one)) for one in topics[farthest]]
+
+
+def segments(binary, program, base, queries, truth):
+    """Compares the same rows in one segment and in ten."""
+    limits = ("FLUSH__BYTES", "TAIL__SLOW_BYTES", "TAIL__MAX_BYTES")
+    by_hand = {f"ELACSYM_{limit}": str(n << 30) for n, limit in enumerate(limits, 1)}
+    with contextlib.ExitStack() as stack:
+        runs = []
+        for count in (1, 10):
+            bucket = stack.enter_context(tempfile.TemporaryDirectory())
+            server = Server(binary, bucket, by_hand | {"ELACSYM_COMPACTION__ENABLED": "false"})
+            stack.callback(server.stop)
+            for ids in np.array_split(np.arange(len(base)), count):
+                for batch in batches(base[ids], {"id": ids}):
+                    server.client.ask("POST", NAMESPACE, written(batch))
+                server.client.ask("POST", "/v1/namespaces/vectors/flush")
+            found = server.client.ask("GET", STATS)["segments"]["count"]
+            search = Search(program, bucket)
+            stack.callback(search.stop)
+            search.settle(queries)
+            runs.append((f"elacsym in process, segments: {found}", partial(search.ask, queries, 10)))
+        compare(runs, truth, 10)
 
 
 def bench(binary, program, folder, names):
@@ -541,7 +621,14 @@ def bench(binary, program, folder, names):
     topic = load(folder, "topic.npy", "photo.npy")
     # A set without groups may have all rows in one.
     if topic is not None and topic.any():
-        attributes["topic"] = topic
+        # Renumbered, so that `topic < n` matches topics of all sizes.
+        attributes["topic"] = np.random.default_rng(2).permutation(topic.max() + 1)[topic]
+    for name, environment in (("elacsym in bulk", None), ("elacsym in bulk, lean", LEAN)):
+        with tempfile.TemporaryDirectory() as bucket, contextlib.ExitStack() as stack:
+            server = Server(binary, bucket, environment)
+            stack.callback(server.stop)
+            fill_in_bulk(server, base, attributes, name)
+    segments(binary, program, base, queries, truth)
     with contextlib.ExitStack() as stack:
         bucket = stack.enter_context(tempfile.TemporaryDirectory())
         server = Server(binary, bucket)
@@ -566,6 +653,10 @@ def bench(binary, program, folder, names):
         queries, truth = queries[:FILTERED_QUERIES], truth[:FILTERED_QUERIES]
         for name, conditions in filters(base, attributes, queries, truth):
             print(f"  filtered, {name}:", flush=True)
+            for body in bodies(queries, 10, conditions) * WARM_ROUNDS:
+                server.client.search(body)
+            search.settle(queries, conditions)
+            wait_idle(server.process)
             runs = [elacsym(server, queries, 10, conditions)]
             runs.append(("elacsym in process", partial(search.ask, queries, 10, conditions)))
             for peer in peers:
