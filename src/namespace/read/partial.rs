@@ -9,6 +9,8 @@ use crate::filter::RowMask;
 
 /// Filters that are remembered at most.
 const FILTERS_MAX: usize = 64;
+/// Most evictions of an index that count.
+const EVICTIONS_MAX: u32 = 10;
 /// Rows of an index that each search with its filter pays for.
 const ROWS_A_SEARCH: usize = 250;
 
@@ -31,6 +33,8 @@ struct Entry<I> {
     masks: Vec<(usize, Weak<RowMask>)>,
     /// Searches with this filter.
     searches: usize,
+    /// Evictions of its index. Each doubles the searches that pay for the next, so that filters do not take turns at rebuilding.
+    evictions: u32,
     /// None until it pays; and the memory it takes.
     index: Option<(Arc<I>, u64)>,
 }
@@ -54,7 +58,7 @@ impl<I> PartialIndexes<I> {
         entry.searches += 1;
         let found = match &entry.index {
             Some((index, _)) => Found::Index(Arc::clone(index)),
-            None if entry.searches == 2 + rows / ROWS_A_SEARCH => Found::Due,
+            None if entry.searches == (2 + rows / ROWS_A_SEARCH) << entry.evictions => Found::Due,
             None => Found::Nothing,
         };
         entries.push_front(entry);
@@ -66,16 +70,18 @@ impl<I> PartialIndexes<I> {
     /// than `most_bytes`.
     pub(super) fn keep(&self, masks: &Masks, index: I, bytes: u64, most_bytes: u64) {
         let mut entries = self.0.lock();
-        entries.retain(|entry| !entry.is_of(masks));
+        let known = entries.iter().position(|entry| entry.is_of(masks));
+        let known = known.and_then(|at| entries.remove(at));
         entries.push_front(Entry {
             index: Some((Arc::new(index), bytes)),
-            ..Entry::new(masks)
+            ..known.unwrap_or_else(|| Entry::new(masks))
         });
         let mut n_bytes = 0;
         for entry in entries.iter_mut() {
             n_bytes += entry.index.as_ref().map_or(0, |(_, bytes)| *bytes);
             if n_bytes > most_bytes && entry.index.take().is_some() {
                 entry.searches = 0;
+                entry.evictions = EVICTIONS_MAX.min(entry.evictions + 1);
             }
         }
     }
@@ -89,6 +95,7 @@ impl<I> Entry<I> {
                 .map(|(member, mask)| (*member, Arc::downgrade(mask)))
                 .collect(),
             searches: 0,
+            evictions: 0,
             index: None,
         }
     }
@@ -120,6 +127,16 @@ mod tests {
         assert_eq!(due(&one, 10), Some(2));
         assert_eq!(due(&other, 10 * ROWS_A_SEARCH), Some(12));
         assert_eq!(due(&one, 10), None, "said once");
+    }
+
+    #[test]
+    fn index_that_is_evicted_again_and_again_is_due_ever_later() {
+        let (indexes, filter) = (PartialIndexes::default(), masks(3));
+        for expected in [2, 4, 8, 16] {
+            let due = (1..100).find(|_| matches!(indexes.find(&filter, 10), Found::Due));
+            assert_eq!(due, Some(expected));
+            indexes.keep(&filter, (), 11, 10);
+        }
     }
 
     #[test]
