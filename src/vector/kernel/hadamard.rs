@@ -36,7 +36,7 @@ fn portable(vector: &mut [f32]) {
     }
 }
 
-/// One step of the transform in registers: sums and differences of components `SPAN` apart.
+/// Does one step of the transform in registers: sums and differences of components `SPAN` apart.
 #[inline]
 fn butterflies<const SPAN: usize>(x: [f32; 8]) -> [f32; 8] {
     std::array::from_fn(|at| {
