@@ -83,7 +83,7 @@ pub(super) async fn merge_nearest(
     segments: Vec<Scanned>,
 ) -> Result<Found> {
     let tail = tail.into_sorted();
-    let mut candidates: Vec<(f64, usize, u32)> = Vec::with_capacity(2 * query.wanted());
+    let mut candidates: Vec<(f64, usize, u32)> = Vec::new();
     for segment in segments {
         if let Scanned::Nearest { number, best, .. } = segment {
             // Adding zero turns -0.0 into 0.0.
