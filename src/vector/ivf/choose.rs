@@ -106,8 +106,12 @@ impl Ranking {
         self.taken.copy_from_slice(clusters);
     }
 
-    /// Most clusters that are worth asking for next. A walk resumes at no cost, and the rows found meanwhile may end it early.
-    pub(super) fn step(&self) -> usize {
+    /// Most clusters below `limit` that are worth asking for next. A walk resumes at no cost, and the rows found meanwhile may end it early.
+    pub(super) fn step(&self, limit: f32) -> usize {
+        let needs_scan = |walk: &Walk| walk.count_below(limit) > self.walk_max;
+        if self.walk.as_ref().is_some_and(needs_scan) {
+            return usize::MAX;
+        }
         match self.walk_max.saturating_sub(self.n_taken) {
             0 => usize::MAX,
             left => left.min(2 * self.n_taken),

@@ -182,6 +182,12 @@ impl Walk {
         self.visit(graph, query, &queue);
     }
 
+    /// Counts the visited nodes below `limit`.
+    pub(super) fn count_below(&self, limit: f32) -> usize {
+        let visited = self.expanded.iter().chain(&self.frontier);
+        visited.filter(|node| node.distance() < limit).count()
+    }
+
     /// Expands the `beam` nearest nodes below `limit`, and returns all that were expanded, nearest first.
     pub(super) fn nearest(
         &mut self,

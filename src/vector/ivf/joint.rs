@@ -14,7 +14,7 @@ use super::index::Index;
 use super::reach::Reach;
 use super::recluster::{assigned, recluster};
 use super::scan::{ClusterBytes, Matching};
-use super::search::{Candidate, Search};
+use super::search::{Candidate, Search, Searched, deviations};
 use crate::vector::rabitq::{CodeQuery, RowCodeBits, Space, decode};
 
 /// Rows that play queries to measure how many clusters a search has to look into. A quarter of them would tell a half or twice as many.
@@ -114,6 +114,19 @@ impl Joint {
     /// The clusters of all indexes.
     pub fn clusters(&self) -> &Arc<Clusters> {
         &self.clusters
+    }
+
+    /// Starts a search for the `wanted` nearest of `matching` rows, of which a share of `missed` may be missed.
+    pub fn search(&self, vector: &[f32], wanted: usize, matching: usize, missed: f64) -> Search {
+        let vector = Clusters::query([&*self.clusters].into_iter(), vector);
+        let query = CodeQuery::new(&self.space, &vector).for_requantized();
+        let searched = Searched {
+            clusters: Arc::clone(&self.clusters),
+            query: Arc::new(query.with_deviations(deviations(missed))),
+            matching,
+            missed,
+        };
+        Search::new(vec![searched], wanted)
     }
 
     /// Runs a search of this index for the rows that are `matching`; returns also the bytes scanned.

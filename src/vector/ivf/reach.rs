@@ -253,7 +253,7 @@ fn margin_beyond(seen: &[(u32, f32)], missed: usize, clusters: u32) -> f32 {
 /// The clusters that a search in memory looks into at least, where `clusters` are enough on average.
 pub(super) fn fewest_in_memory(clusters: usize) -> usize {
     const LEAST: usize = 4;
-    const MOST: usize = 24;
+    const MOST: usize = 16;
     clusters.div_ceil(4).clamp(LEAST, MOST)
 }
 

@@ -193,9 +193,10 @@ impl Search {
             self.margin = margin;
             let most = most_in_memory(self.filter_margin.map_or(wanted, |_| wanted.max(n_named)));
             let left = most.min(clusters.len()).saturating_sub(n_named);
+            let distance = clusters.distance_within(margin, shortlist.threshold());
             Limits {
-                distance: clusters.distance_within(margin, shortlist.threshold()),
-                ..Limits::most(left.min(ranking.step()))
+                distance,
+                ..Limits::most(left.min(ranking.step(distance)))
             }
         };
         if limits.most == 0 {
@@ -221,7 +222,7 @@ impl Search {
             (density * clusters.rows() as f64) as usize,
             searched.missed,
         );
-        if margin.is_finite() && 4 * filter.candidate_rows < 3 * clusters.rows() {
+        if margin.is_finite() && filter.is_correlated() {
             ranking.exclude(&filter.empty);
             self.filter_margin = Some(margin);
         }

@@ -35,6 +35,11 @@ impl SlotFilter {
         filter
     }
 
+    /// Whether the filter is correlated with the vectors: a quarter of all rows or more are in clusters without a match.
+    pub fn is_correlated(&self) -> bool {
+        4 * self.candidate_rows < 3 * 64 * self.slots.len()
+    }
+
     /// Bytes of memory that it takes.
     pub fn memory_bytes(&self) -> u64 {
         8 * (self.slots.len() + self.empty.len()) as u64

@@ -16,6 +16,9 @@ const DEVIATIONS: f32 = 1.9;
 /// and what components beyond its ends add.
 const GRID_DEVIATION: f32 = 0.32;
 
+/// The same for a code that was made from another code: the variances of both roundings add up.
+const REQUANTIZED_DEVIATION: f32 = 0.42;
+
 /// Rounding error of sums in `f32` at most, as a share of their terms. It counts where terms are far longer than the distance that
 /// is left of them: for rows a million times as long as the query.
 pub const ROUNDING: f32 = 1.0 / (1 << 20) as f32;
@@ -47,6 +50,7 @@ pub struct CodeQuery {
     placed: Box<[f32]>,
     kernels: &'static Kernels,
     deviations: f32,
+    grid_deviation: f32,
     look_ups: LookUps,
     /// From sums of table entries to the product of the query with bits, less its mean over all codes.
     look_up_scale: f32,
@@ -90,6 +94,7 @@ impl CodeQuery {
         Self {
             kernels,
             deviations: DEVIATIONS,
+            grid_deviation: GRID_DEVIATION,
             look_ups: kernels.look_ups(&tables),
             look_up_scale,
             look_up_offset: -look_up_scale * mean_sum,
@@ -107,6 +112,15 @@ impl CodeQuery {
     #[must_use]
     pub fn with_deviations(self, deviations: f32) -> Self {
         Self { deviations, ..self }
+    }
+
+    /// Allows for the larger error of row codes that were made from other codes.
+    #[must_use]
+    pub fn for_requantized(self) -> Self {
+        Self {
+            grid_deviation: REQUANTIZED_DEVIATION,
+            ..self
+        }
     }
 
     /// Standard deviations that a row's distance is allowed below its estimate.
@@ -189,7 +203,7 @@ impl CodeQuery {
             f64::from(multiply) * centred + f64::from(add) + f64::from(centroid_distance);
         Estimate {
             distance: distance as f32,
-            deviation: GRID_DEVIATION * multiply.abs() * centroid_distance.sqrt(),
+            deviation: self.grid_deviation * multiply.abs() * centroid_distance.sqrt(),
             rounding: ROUNDING * (add.abs() + centroid_distance),
         }
     }

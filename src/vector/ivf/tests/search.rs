@@ -34,6 +34,16 @@ fn make(metric: DistanceMetric, vectors: &[f32], dims: usize) -> Made {
 
 /// Makes an index that takes over the centroids of another.
 fn make_beside(other: Option<&Made>, metric: DistanceMetric, vectors: &[f32], dims: usize) -> Made {
+    make_with(RowCodeBits::Eight, other, metric, vectors, dims)
+}
+
+fn make_with(
+    bits: RowCodeBits,
+    other: Option<&Made>,
+    metric: DistanceMetric,
+    vectors: &[f32],
+    dims: usize,
+) -> Made {
     let rows = (vectors.len() / dims) as u32;
     let read = read_from(vectors, dims);
     let space = match other {
@@ -41,11 +51,11 @@ fn make_beside(other: Option<&Made>, metric: DistanceMetric, vectors: &[f32], di
         None => space(metric, dims, rows, 1, read),
     };
     let other = other.map(|other| &*other.clusters);
-    let index = build(&space, RowCodeBits::Eight, rows, 1, other, &Thirds, read);
+    let index = build(&space, bits, rows, 1, other, &Thirds, read);
     let bytes = index.rows.iter().flat_map(|row| row.to_le_bytes());
     let clusters = Clusters::new(
         &space,
-        RowCodeBits::Eight,
+        bits,
         index.centroids.clone(),
         index.clusters.clone(),
         index.reach,

@@ -1,18 +1,17 @@
 //! Indexes that are joined are searched as one, and so are the rows that a filter leaves of them.
 
 use std::collections::HashMap;
-use std::sync::Arc;
 
 use super::{
-    DIMS, Made, ROWS, Sample, bitmap, clumps, is_in, make, make_beside, sample, search, searched,
+    DIMS, Made, ROWS, Sample, bitmap, clumps, is_in, make, make_beside, make_with, sample, search,
 };
 use crate::types::DistanceMetric::{self, Cosine, EuclideanSquared};
 use crate::vector::PreparedQuery;
 use crate::vector::ivf::{
-    Assignment, ClusterBytes, Clusters, Joint, MISSED, Matching, Search, Searched, SlotFilter,
-    Source,
+    Assignment, ClusterBytes, Clusters, Joint, MISSED, Matching, Search, SlotFilter, Source,
 };
-use crate::vector::rabitq::{RowCodeBits, Space};
+use crate::vector::kernel::distance_squared;
+use crate::vector::rabitq::{CodeQuery, RowCodeBits, Space};
 
 impl Source for &Made {
     fn space(&self) -> &Space {
@@ -54,22 +53,12 @@ fn nearest(
 }
 
 /// Ten nearest rows by joined codes; `filters` leave `matching` rows.
-fn found(
-    joint: &Joint,
-    first: &Made,
-    query: &[f32],
-    (filters, matching): (&[Vec<u64>], usize),
-) -> Vec<Row> {
-    let searched = Searched {
-        clusters: Arc::clone(joint.clusters()),
-        matching,
-        ..searched(first, query, 0)
-    };
+fn found(joint: &Joint, query: &[f32], (filters, matching): (&[Vec<u64>], usize)) -> Vec<Row> {
     let matches = |number| {
         let (index, row) = joint.row(number);
         is_in(&filters[index], row)
     };
-    let search = Search::new(vec![searched], 10);
+    let search = joint.search(query, 10, matching, MISSED);
     let found = joint.scan(search, Matching::Rows(&matches)).0.into_iter();
     found.map(|found| joint.row(found.row)).collect()
 }
@@ -128,8 +117,8 @@ fn joined_indexes_are_searched_as_one_and_find_what_each_has() {
                     hits.count()
                 };
                 let filtered = (&filters[..], matching);
-                as_one += among(&found(&joint, &first, query, filtered));
-                in_part += among(&found(&partial, &first, query, filtered));
+                as_one += among(&found(&joint, query, filtered));
+                in_part += among(&found(&partial, query, filtered));
                 let found = search(&made, query, 10, Some(&filters)).into_iter();
                 let found = found.map(|found| (found.index as usize, found.row));
                 each += among(&found.collect::<Vec<_>>());
@@ -164,11 +153,7 @@ fn search_in_memory_looks_into_fewer_clusters_and_keeps_the_target_recall() {
                 .into_iter()
                 .zip(looked_at.iter_mut().zip(&mut hits))
             {
-                let searched = Searched {
-                    clusters: Arc::clone(joint.clusters()),
-                    ..searched(&made, query, ROWS)
-                };
-                let mut search = Search::new(vec![searched], 10);
+                let mut search = joint.search(query, 10, ROWS, MISSED);
                 let next = |search: &mut Search| match in_memory {
                     true => search.clusters_in_memory(),
                     false => search.clusters(),
@@ -232,11 +217,7 @@ fn large_joined_index_keeps_its_recall_through_the_graph_under_every_kind_of_fil
         for query in &queries {
             let expected = nearest(EuclideanSquared, &parts, query, &filters);
             for (way, (index, rows)) in ways.iter().enumerate() {
-                let searched = Searched {
-                    clusters: Arc::clone(index.clusters()),
-                    ..searched(&made, query, matching)
-                };
-                let (found, n_bytes) = index.scan(Search::new(vec![searched], 10), *rows);
+                let (found, n_bytes) = index.scan(index.search(query, 10, matching, MISSED), *rows);
                 assert!(found.len() >= 10 && found.iter().all(|found| test(found.row)));
                 hits[way] += found
                     .iter()
@@ -254,6 +235,27 @@ fn large_joined_index_keeps_its_recall_through_the_graph_under_every_kind_of_fil
     }
 }
 
+/// Searches drop rows by this deviation: in dense clumps, one that is too small costs recall.
+#[test]
+fn deviation_of_requantized_codes_covers_their_error() {
+    let vectors = clumps(20_000, DIMS, 100, 3);
+    let vector = |row: u32| &vectors[row as usize * DIMS..][..DIMS];
+    for bits in [RowCodeBits::Four, RowCodeBits::Eight] {
+        let made = make_with(bits, None, EuclideanSquared, &vectors, DIMS);
+        let joint = Joint::new(&made.space, bits, &[&made], None).expect("few rows");
+        let squared_error = |row: u32| {
+            let neighbour = vector(row ^ 1);
+            let query = CodeQuery::new(joint.space(), neighbour).for_requantized();
+            let (centroid, code) = joint.code(joint.slots().place(row).expect("a slot").slot);
+            let estimate = query.estimate(code, distance_squared(query.placed(), centroid));
+            let error = estimate.distance - distance_squared(neighbour, vector(row));
+            (error / estimate.deviation).powi(2)
+        };
+        let variance = (0..20_000).step_by(10).map(squared_error).sum::<f32>() / 2_000.0;
+        assert!((0.5..1.15).contains(&variance), "{bits:?}: {variance}");
+    }
+}
+
 /// All rows that match may lack a vector.
 #[test]
 fn partial_index_without_rows_finds_nothing() {
@@ -262,7 +264,7 @@ fn partial_index_without_rows_finds_nothing() {
     let joint = joint.expect("few rows");
     let partial = joint.partial(&mut []);
     assert_eq!(partial.clusters().clusters_near_matching(10, 0, MISSED), 0);
-    assert!(found(&partial, made, &queries[..DIMS], (&[], 0)).is_empty());
+    assert!(found(&partial, &queries[..DIMS], (&[], 0)).is_empty());
 }
 
 /// A sentinel value or a broken embedding in one of them costs the other rows nothing.
@@ -289,8 +291,8 @@ fn joined_indexes_with_one_enormous_vector_find_the_nearest_rows() {
         for query in queries.chunks_exact(DIMS) {
             let expected = nearest(EuclideanSquared, &parts, query, &filters);
             let among = |found: &[Row]| expected.iter().filter(|row| found.contains(row)).count();
-            as_one += among(&found(&joint, one, query, filtered));
-            in_part += among(&found(&partial, one, query, filtered));
+            as_one += among(&found(&joint, query, filtered));
+            in_part += among(&found(&partial, query, filtered));
             all += expected.len();
         }
         let told = format!("one in {one_in}: {as_one} and {in_part} of {all}");
@@ -332,7 +334,7 @@ fn clusters_of_joined_rows_are_taken_over_and_new_rows_go_into_them() {
         let (mut hits, mut all) = (0, 0);
         for query in queries.chunks_exact(DIMS) {
             let expected = nearest(EuclideanSquared, &parts, query, &filters);
-            let found = found(&joint, other, query, (&filters, ROWS));
+            let found = found(&joint, query, (&filters, ROWS));
             hits += expected.iter().filter(|row| found.contains(row)).count();
             all += expected.len();
         }
