@@ -14,8 +14,9 @@ use axum::Json;
 use axum::body::BodyDataStream;
 use axum::extract::{Request, State};
 use axum::response::IntoResponse;
-use futures::StreamExt;
+use futures::{FutureExt, StreamExt};
 use serde_json::{Value, json};
+use tokio::sync::oneshot;
 
 use super::AppState;
 use super::body::{IDLE_MS, stalled};
@@ -199,8 +200,13 @@ impl Loading<'_> {
                     ..WriteBatch::default()
                 },
             };
-            let writing = self.write(load, &declared);
-            let (written, following) = futures::join!(writing, next(state, source, frames));
+            let (announce, ready) = oneshot::channel::<()>();
+            let writing = async {
+                self.write(load, &declared).await?;
+                self.writer.idle(ready).await
+            };
+            let reading = next(state, source, frames).inspect(|_| drop(announce));
+            let (written, following) = futures::join!(writing, reading);
             written?;
             (source, now) = following?;
         }

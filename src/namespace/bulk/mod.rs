@@ -16,7 +16,7 @@ use super::compact::MergePause;
 use super::{Engine, IdempotencyKey};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::segment::SegmentDraft;
-use crate::runtime::clock::sleep_ms;
+use crate::runtime::clock::{sleep_ms, within_ms};
 use crate::types::NamespaceName;
 use crate::types::document::{WriteBatch, WriteOutcome};
 
@@ -104,6 +104,18 @@ impl BulkLoad {
     pub async fn flush(&mut self) -> Result<()> {
         self.submit().await?;
         self.wait().await
+    }
+
+    /// Waits until the next batch is `ready`. If the client stalls, commits the buffered batches and lets merges run.
+    ///
+    /// Errors and cancellation: as [`Self::write`].
+    pub async fn idle(&mut self, ready: impl Future + Send) -> Result<()> {
+        if self.pause.is_some() && within_ms(RUN_AGE_MS, ready).await.is_none() {
+            self.is_slow = true;
+            self.flush().await?;
+            self.pause = None;
+        }
+        Ok(())
     }
 
     /// Bytes of a full run: one is filled while another is written.

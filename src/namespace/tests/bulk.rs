@@ -378,3 +378,19 @@ async fn slow_load_goes_on_through_the_log() {
     );
     assert_eq!(engine.shared.bulk.free_bytes(), 192 << 10);
 }
+
+#[tokio::test(start_paused = true)]
+async fn stalled_load_commits_its_rows_and_frees_its_memory() {
+    let engine = loader(memory(), 1);
+    let mut load = BulkLoad::new(&engine, &name());
+    for ids in [0..200, 200..210] {
+        load.write(&Arc::new(of_year(ids, 1)), None)
+            .await
+            .expect("valid rows");
+    }
+    for (pause_ms, visible) in [(1_000, 200), (60_000, 210)] {
+        load.idle(sleep_ms(pause_ms)).await.expect("a commit");
+        assert_eq!(rows(&engine).await.len(), visible);
+    }
+    assert_eq!(engine.shared.bulk.free_bytes(), 192 << 10);
+}
