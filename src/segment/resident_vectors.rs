@@ -87,7 +87,7 @@ impl SegmentReader {
         );
         let row_bytes = dims * element.bytes();
         let n_bytes = n_rows as u64 * row_bytes as u64;
-        if n_bytes > self.cache().vectors_room_bytes() || self.resident_vectors(attr).is_some() {
+        if n_bytes > self.cache().spare_bytes() || self.resident_vectors(attr).is_some() {
             return Ok(());
         }
         let mut vectors = ResidentVectors {
@@ -103,7 +103,7 @@ impl SegmentReader {
             pieces.iter().for_each(|piece| vectors.copy(piece));
         }
         self.cache()
-            .keep_vectors(&self.key_of_vectors(attr), Arc::new(vectors), n_bytes);
+            .keep_in_spare(&self.key_of_vectors(attr), Arc::new(vectors), n_bytes);
         Ok(())
     }
 

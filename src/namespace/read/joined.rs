@@ -3,7 +3,8 @@
 //! Each segment has clusters of its own, and a part of the nearest rows in them. Where segments are searched often, their codes are
 //! joined behind the answers: then a search looks into the clusters of one index, a fraction of what it looks at in each segment.
 
-use std::sync::Arc;
+use std::cell::LazyCell;
+use std::sync::{Arc, Weak};
 
 use futures::future;
 
@@ -15,11 +16,9 @@ use super::segment::Scanned;
 use crate::error::Result;
 use crate::runtime::ComputePool;
 use crate::segment::SegmentReader;
+use crate::store::cache::BlockCache;
 use crate::types::AttrId;
-use crate::vector::ivf::{
-    Candidate, Clusters, Joint, Matching, Place, Search, Searched, SlotFilter, deviations,
-};
-use crate::vector::rabitq::CodeQuery;
+use crate::vector::ivf::{Candidate, Joint, Matching, Place, Search, SlotFilter};
 
 /// Matching rows that are looked up in the time that a cluster takes to be picked from.
 const ROWS_A_CLUSTER: usize = 2;
@@ -40,6 +39,8 @@ const MARKED_A_ROW: usize = 100;
 pub(in crate::namespace) struct Together {
     joint: Joint,
     partial: PartialIndexes<Joint>,
+    /// Partial indexes beyond that share. The cache owns them, in memory that it has to spare.
+    large: PartialIndexes<Weak<Joint>>,
     slot_filters: PartialIndexes<SlotFilter>,
     /// The hash of each segment's index file.
     members: Vec<u128>,
@@ -79,6 +80,8 @@ pub(super) struct PartialBuild {
 #[derive(Debug)]
 enum BuildKind {
     Index,
+    /// An index that the cache keeps under a key.
+    LargeIndex(Arc<BlockCache>, Arc<str>),
     SlotFilter,
 }
 
@@ -106,6 +109,7 @@ pub(super) fn keep(joint: Joint, segments: &[SegmentReader], attribute: AttrId) 
     let together = Arc::new(Together {
         joint,
         partial: PartialIndexes::default(),
+        large: PartialIndexes::default(),
         slot_filters: PartialIndexes::default(),
         members: members.collect(),
     });
@@ -184,27 +188,19 @@ impl Joined {
         let missed = self.segments.iter();
         let missed = missed.map(|(_, one)| one.part.missed(wanted.attribute));
         let missed = missed.fold(1.0, f64::min);
-        let way = self.way(wanted.count, missed);
+        let way = self.way(wanted, missed);
         let (joint, matching) = match &way {
             Way::Partial(index) => (&**index, index.clusters().rows()),
             _ => (&self.together.joint, self.matching()),
         };
         let clusters = joint.clusters();
-        let vector = Clusters::query([&**clusters].into_iter(), wanted.vector);
-        let query = CodeQuery::new(joint.space(), &vector).with_deviations(deviations(missed));
         let near = clusters.clusters_near_matching(wanted.count, matching, missed);
         // An index has no cluster where no row that matches has a vector.
         let last = clusters.len().checked_sub(1);
         let all = last.map_or(0, |last| clusters.scan_range(last).end);
         let n_bytes = all / clusters.len().max(1) * near;
-        let searched = Searched {
-            clusters: Arc::clone(clusters),
-            query: Arc::new(query),
-            matching,
-            missed,
-        };
         let (compute, reader) = (Arc::clone(&first.part.compute), first.part.reader.clone());
-        let search = Search::new(vec![searched], wanted.count);
+        let search = joint.search(wanted.vector, wanted.count, matching, missed);
         let is_short = match way {
             Way::Partial(_) | Way::Slots(_) | Way::LookThrough => {
                 n_bytes as u64 <= LOOKED_THROUGH_BYTES
@@ -234,29 +230,35 @@ impl Joined {
     }
 
     /// Chooses a way to the `wanted` nearest rows. Notes a filter that comes so often that an index of its rows pays.
-    fn way(&self, wanted: usize, missed: f64) -> Way {
+    fn way(&self, wanted: Wanted<'_>, missed: f64) -> Way {
         let (clusters, matching) = (self.together.joint.clusters(), self.matching());
-        if matching > 0 && matching <= clusters.rows() / PARTIAL_ONE_IN {
-            let masks = self.masks();
+        let masks = LazyCell::new(|| self.masks());
+        let is_narrow = matching <= clusters.rows() / PARTIAL_ONE_IN;
+        if matching > 0 && is_narrow {
             match self.together.partial.find(&masks, matching) {
                 Found::Index(index) => return Way::Partial(index),
-                Found::Due => self.note_build(masks, BuildKind::Index),
+                Found::Due => self.note_build(BuildKind::Index),
                 Found::Nothing => {}
             }
         }
-        let near = clusters.clusters_near_matching(wanted, matching, missed);
-        if matching <= wanted.max(ROWS_A_CLUSTER * near) {
+        let near = clusters.clusters_near_matching(wanted.count, matching, missed);
+        if matching <= wanted.count.max(ROWS_A_CLUSTER * near) {
             return Way::LookUp;
         }
         if 4 * matching < 3 * clusters.rows() {
-            let masks = self.masks();
             match self
                 .together
                 .slot_filters
                 .find(&masks, matching / MARKED_A_ROW)
             {
-                Found::Index(filter) => return Way::Slots(filter),
-                Found::Due => self.note_build(masks, BuildKind::SlotFilter),
+                Found::Index(filter) if is_narrow || !filter.is_correlated() => {
+                    return Way::Slots(filter);
+                }
+                Found::Index(filter) => {
+                    let index = self.large_index(&masks, wanted.attribute);
+                    return index.map_or(Way::Slots(filter), Way::Partial);
+                }
+                Found::Due => self.note_build(BuildKind::SlotFilter),
                 Found::Nothing => {}
             }
         }
@@ -267,11 +269,29 @@ impl Joined {
         }
     }
 
-    fn note_build(&self, masks: Masks, kind: BuildKind) {
+    /// Finds the index of a broad filter that is correlated with the vectors. Queries far from its rows need many clusters, and
+    /// only an index of these rows has measured how many.
+    fn large_index(&self, masks: &Masks, attribute: AttrId) -> Option<Arc<Joint>> {
+        match self.together.large.find(masks, self.matching()) {
+            Found::Index(index) => index.upgrade(),
+            Found::Due => {
+                let reader = &self.segments().next()?.part.reader;
+                let key = format!("{}/partial", key(reader, attribute));
+                self.note_build(BuildKind::LargeIndex(
+                    Arc::clone(reader.cache()),
+                    key.into(),
+                ));
+                None
+            }
+            Found::Nothing => None,
+        }
+    }
+
+    fn note_build(&self, kind: BuildKind) {
         if let Some((_, first)) = self.segments.first() {
             first.part.often.note(Work::Build(PartialBuild {
                 together: Arc::clone(&self.together),
-                masks,
+                masks: self.masks(),
                 kind,
             }));
         }
@@ -349,6 +369,7 @@ impl PartialBuild {
                 Together {
                     joint,
                     partial,
+                    large,
                     slot_filters,
                     ..
                 },
@@ -364,6 +385,19 @@ impl PartialBuild {
                         n_bytes,
                         joint.memory_bytes() / PARTIAL_ONE_IN as u64,
                     );
+                }
+                BuildKind::LargeIndex(cache, key) => {
+                    cache.evict_codes(&key, |_| false);
+                    let mut places: Vec<Place> = places(joint, masks).collect();
+                    let row_bytes = joint.memory_bytes() / joint.clusters().rows() as u64;
+                    // The build holds two copies of the codes.
+                    if 2 * row_bytes * places.len() as u64 <= cache.spare_bytes() {
+                        let index = Arc::new(joint.partial(&mut places));
+                        // A budget of one: the key holds a single index.
+                        large.keep(masks, Arc::downgrade(&index), 1, 1);
+                        let n_bytes = index.memory_bytes();
+                        cache.keep_in_spare(&key, index, n_bytes);
+                    }
                 }
                 BuildKind::SlotFilter => {
                     let filter = slot_filter(joint, masks);

@@ -17,9 +17,12 @@ use crate::vector::ivf::{Assignment, MISSED};
 const DIMS: u64 = 64;
 const ROWS: u64 = 3_000;
 
+fn mixed(at: u64) -> i64 {
+    (at.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 33) as i64
+}
+
 /// A vector near one of fifty points.
 fn vector(id: u64, version: u64) -> Vec<i64> {
-    let mixed = |at: u64| (at.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 33) as i64;
     let clump = mixed(id) % 50;
     let at = |dim| mixed(clump as u64 * 64 + dim) % 100 + mixed(id * 64 + dim + version) % 30;
     (0..DIMS).map(at).collect()
@@ -293,6 +296,34 @@ async fn resident_vectors_of_every_width_give_the_same_answers_without_a_read() 
         }
         engine.evict(&name()).await.expect("evicted");
         assert!(reader.resident_vectors(attribute).is_none());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn broad_filter_gets_an_index_in_spare_memory_only_if_it_follows_the_vectors() {
+    let world = World {
+        compute: Arc::new(ComputePool::inline()),
+        ..world_on(memory(), 1)
+    };
+    let engine = Engine::new(world, EngineOptions::default());
+    tools::write(&engine, batch(0..9_000, 0)).await;
+    tools::flush(&engine).await;
+    join(&engine).await;
+    let of_clumps: Vec<u64> = (0..9_000).filter(|id| mixed(*id) % 50 < 20).collect();
+    let at_random: Vec<u64> = (0..9_000).filter(|id| id % 5 < 2).collect();
+    let near = |id| numbers(vector(id, 7).into_iter().map(|x| x as f64));
+    for (ids, is_indexed) in [(at_random, false), (of_clumps, true)] {
+        let filter = crate::filter::parse(&json!(["id", "In", ids])).expect("a filter");
+        let spare = engine.shared.cache.spare_bytes();
+        for _ in 0..3 {
+            let recall = recall(&engine, (0..30).map(near), &filter, ids.len()).await;
+            assert!(recall >= 0.97, "{recall}");
+            crate::runtime::clock::sleep_ms(1).await;
+        }
+        assert_eq!(engine.shared.cache.spare_bytes() < spare, is_indexed);
+        tools::write(&engine, delete(&[ids[9] as i64])).await;
+        let found = ask(&engine, nearest(near(ids[9]), false, filter)).await;
+        assert!(found.iter().all(|row| row.id != DocId::Uint(ids[9])));
     }
 }
 

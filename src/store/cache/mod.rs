@@ -375,14 +375,14 @@ impl BlockCache {
         self.0.make_room_for_codes();
     }
 
-    /// Keeps full vectors in memory that codes leave free, until codes need it.
-    pub fn keep_vectors<T: Any + Send + Sync>(&self, key: &Arc<str>, value: Arc<T>, bytes: u64) {
+    /// Keeps full vectors or a partial index in memory that codes leave free, until codes need it.
+    pub fn keep_in_spare<T: Any + Send + Sync>(&self, key: &Arc<str>, value: Arc<T>, bytes: u64) {
         self.0.codes.insert_with(Priority::Low, key, value, bytes);
         self.0.make_room_for_codes();
     }
 
-    /// Bytes of full vectors that find a place: half of the memory for codes stays free for those of other namespaces.
-    pub fn vectors_room_bytes(&self) -> u64 {
+    /// Bytes for [`Self::keep_in_spare`]: half of the memory for codes stays free for those of other namespaces.
+    pub fn spare_bytes(&self) -> u64 {
         (self.codes_room_bytes() / 2).saturating_sub(self.0.codes.used_bytes())
     }
 
