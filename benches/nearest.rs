@@ -3,8 +3,9 @@
 //!
 //!     nearest BUCKET-FOLDER NAMESPACE
 //!
-//! Reads from standard input, all little-endian: the number of queries, dimensions, rows wanted and bytes of filters, a `u32`
-//! each, the vectors, `f32`, and the filters: none, or a line of JSON for each query. Writes for each query how long it took, in
+//! Reads from standard input, all little-endian: the number of queries, dimensions, rows wanted, bytes of filters and
+//! `target_recall` in percent (0 for the default), a `u32` each;
+//! the vectors, `f32`, and the filters: none, or a line of JSON for each query. Writes for each query how long it took, in
 //! nanoseconds, `u64`, and its ids, `i64`, -1 where rows are missing. Then it reads again, until the input ends.
 
 // Timing is what this bench is about.
@@ -18,6 +19,8 @@ use std::path::Path;
 use std::time::Instant;
 
 use elacsym::filter;
+use elacsym::query::reply::Reply;
+use elacsym::query::request::Questions;
 use elacsym::types::{DocId, NamespaceName};
 
 /// The server's allocator, which also gives it huge pages.
@@ -34,9 +37,9 @@ fn main() {
     let engine = runtime.block_on(engine::opened(Path::new(bucket)));
     let name = NamespaceName::parse(namespace).expect("a name");
     let (mut input, mut output) = (std::io::stdin().lock(), std::io::stdout().lock());
-    let mut head = [0; 16];
+    let mut head = [0; 20];
     while input.read_exact(&mut head).is_ok() {
-        let [queries, dims, count, filtered] = [0, 4, 8, 12].map(|at| {
+        let [queries, dims, count, filtered, percent] = [0, 4, 8, 12, 16].map(|at| {
             let number = head[at..].first_chunk().expect("4 bytes");
             u32::from_le_bytes(*number) as usize
         });
@@ -59,7 +62,11 @@ fn main() {
                 filter::parse(&json).expect("a filter")
             });
             let began = Instant::now();
-            let reply = runtime.block_on(engine.query(&name, query));
+            let asked = Questions {
+                target_recall: (percent > 0).then_some(percent as f64 / 100.0),
+                ..Questions::from(query)
+            };
+            let reply = runtime.block_on(engine.ask(&name, &asked)).map(Reply::from);
             let taken = began.elapsed().as_nanos() as u64;
             answers.extend_from_slice(&taken.to_le_bytes());
             let mut rows = reply.expect("an answer").rows.into_iter();

@@ -39,7 +39,6 @@ ROUNDS = 5
 # Rounds after which caches are full and codes joined.
 WARM_ROUNDS = 8
 QUERIES = 500
-FILTERED_QUERIES = 200
 BATCH = 10_000
 SHARES = 10_000
 # Bytes of a body from which on a copy of it costs more than to wake the server twice.
@@ -141,10 +140,11 @@ class Search:
         command = [program, folder, "vectors"]
         self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
 
-    def ask(self, queries, k, conditions=()):
+    def ask(self, queries, k, conditions=(), recall_percent=0):
         filters = "\n".join(map(json.dumps, conditions)).encode()
         before = cpu_seconds(self.process)
-        self.process.stdin.write(np.uint32([*queries.shape, k, len(filters)]).tobytes() + queries.tobytes() + filters)
+        head = np.uint32([*queries.shape, k, len(filters), recall_percent])
+        self.process.stdin.write(head.tobytes() + queries.tobytes() + filters)
         self.process.stdin.flush()
         answers = np.frombuffer(self.process.stdout.read(8 * len(queries) * (k + 1)), np.int64)
         answers = answers.reshape(len(queries), k + 1)
@@ -506,14 +506,18 @@ class Peer:
         self.process.join()
 
 
-def compare(runs, truth, k):
+def compare(runs, truth, k, unfiltered=None):
     for _, run in runs:
         # Caches fill.
         run()
     taken = {name: [] for name, _ in runs}
+    ratios = {name: [] for name, _ in runs}
     for _ in range(ROUNDS):
         for name, run in runs:
             taken[name].append(run())
+            if unfiltered and name in unfiltered:
+                # Back to back: the speed of a shared machine drifts within seconds.
+                ratios[name].append(taken[name][-1][0] / unfiltered[name]()[0])
     wanted = np.array([min(k, len(true)) for true in truth])
     for name, rounds in taken.items():
         # FAISS fills up with -1.
@@ -525,7 +529,7 @@ def compare(runs, truth, k):
         print(
             f"  {name:<34} CPU {cpu:6.0f} us  p50 {wall[len(wall) // 2]:6.0f}  p99 {wall[len(wall) * 99 // 100]:6.0f}"
             f"  recall@{k} {recall.mean():.4f}  p1 {recall[len(recall) // 100]:.2f}  worst {recall[0]:.2f}"
-            f"  missing {missing.sum()}",
+            f"  missing {missing.sum()}" + (f"  {np.median(ratios[name]):.2f} x unfiltered" if ratios[name] else ""),
             flush=True,
         )
 
@@ -570,7 +574,7 @@ def nearest(base, attributes, queries, conditions):
         squares = np.einsum("ij,ij->i", part, part)
         for at in (at for at, other in enumerate(conditions) if other == condition):
             distances = squares - part @ (2 * queries[at])
-            truth[at] = rows[np.argsort(distances)[:10]]
+            truth[at] = rows[np.argpartition(distances, min(10, len(rows) - 1))[:10]]
     return truth
 
 
@@ -650,7 +654,6 @@ def bench(binary, program, folder, names):
             compare(runs, truth, k)
         held = {"elacsym": memory(server.process.pid, "VmRSS"), **{peer.name: peer.memory for peer in peers}}
         print("  steady memory:", ", ".join(f"{name} {size:.0f} MB" for name, size in held.items()), flush=True)
-        queries, truth = queries[:FILTERED_QUERIES], truth[:FILTERED_QUERIES]
         for name, conditions in filters(base, attributes, queries, truth):
             print(f"  filtered, {name}:", flush=True)
             for body in bodies(queries, 10, conditions) * WARM_ROUNDS:
@@ -659,10 +662,12 @@ def bench(binary, program, folder, names):
             wait_idle(server.process)
             runs = [elacsym(server, queries, 10, conditions)]
             runs.append(("elacsym in process", partial(search.ask, queries, 10, conditions)))
+            runs.append(("elacsym in process, target 0.95", partial(search.ask, queries, 10, conditions, 95)))
+            unfiltered = {name: partial(search.ask, queries, 10) for name, _ in runs} | dict([elacsym(server, queries, 10)])
             for peer in peers:
                 if peer.name == "qdrant":
                     runs += peer.runs(queries, 10, conditions)
-            compare(runs, nearest(base, attributes, queries, conditions), 10)
+            compare(runs, nearest(base, attributes, queries, conditions), 10, unfiltered)
 
 
 def main():
