@@ -200,6 +200,7 @@ impl Loading<'_> {
                     ..WriteBatch::default()
                 },
             };
+            source.prefer_small_pieces(self.writer.is_buffering());
             let (announce, ready) = oneshot::channel::<()>();
             let writing = async {
                 self.write(load, &declared).await?;

@@ -47,6 +47,7 @@ pub(super) struct Source {
     types: BTreeMap<String, AttributeType>,
     declared: Declared,
     is_keyed: bool,
+    has_small_pieces: bool,
     n_notes: usize,
     has_told_encoding: bool,
 }
@@ -140,6 +141,7 @@ impl Source {
             declared: Declared::new(&types),
             types,
             is_keyed,
+            has_small_pieces: false,
             n_notes: 0,
             has_told_encoding: false,
         })
@@ -147,6 +149,12 @@ impl Source {
 
     pub(super) fn give(&mut self, bytes: Bytes) {
         self.waiting.push_back(bytes);
+    }
+
+    /// Asks for small pieces of Arrow and Parquet, which take less memory, or for large ones, which take fewer commits.
+    pub(super) fn prefer_small_pieces(&mut self, are_small: bool) {
+        // A load that is repeated must be cut in the same places.
+        self.has_small_pieces = are_small && !self.is_keyed;
     }
 
     pub(super) fn end(&mut self) {
@@ -257,7 +265,7 @@ impl Source {
             }
             Reader::Spooled(spool) => {
                 meter.charge(TABLE_TIMES * PIECE_BYTES as u64)?;
-                let Some((piece, bytes)) = spool.piece()? else {
+                let Some((piece, bytes)) = spool.piece(self.has_small_pieces)? else {
                     return Ok(None);
                 };
                 (piece, Some(spool.digest()), bytes)

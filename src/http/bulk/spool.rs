@@ -19,6 +19,8 @@ use crate::types::document::SchemaSpec;
 
 /// Rows that are decoded at a time.
 const BATCH_ROWS: usize = 4_096;
+/// Rows of a small piece. A segment takes batches of half as many without copying them.
+const SMALL_PIECE_ROWS: usize = 2_048;
 const PARQUET_MAGIC: &[u8] = b"PAR1";
 const ARROW_MAGIC: &[u8] = b"ARROW1";
 /// First byte of a message in an Arrow stream.
@@ -107,16 +109,25 @@ impl Spool {
     }
 
     /// The next piece and its bytes in memory; `None` where more of the body is needed, and at its end.
-    pub(super) fn piece(&mut self) -> Result<Option<(Piece, usize)>> {
+    pub(super) fn piece(&mut self, is_small: bool) -> Result<Option<(Piece, usize)>> {
         while self.parts.is_empty() {
             let Some(batch) = self.batches.as_mut().and_then(Iterator::next) else {
                 return Ok(None);
             };
             self.parts = parts(&batch.map_err(|error| damaged("whole", error))?);
         }
-        let Some((part, bytes)) = self.parts.pop_front() else {
+        let Some((mut part, mut bytes)) = self.parts.pop_front() else {
             return Ok(None);
         };
+        if is_small && part.num_rows() > SMALL_PIECE_ROWS {
+            let (n_left, row_bytes) = (part.num_rows() - SMALL_PIECE_ROWS, bytes / part.num_rows());
+            self.parts
+                .push_front((part.slice(SMALL_PIECE_ROWS, n_left), n_left * row_bytes));
+            (part, bytes) = (
+                part.slice(0, SMALL_PIECE_ROWS),
+                SMALL_PIECE_ROWS * row_bytes,
+            );
+        }
         Ok(Some((self.columns.piece(&part)?, bytes)))
     }
 
@@ -164,6 +175,7 @@ mod tests {
 
     use super::*;
     use crate::files::Names;
+    use crate::types::document::RawValue;
 
     #[test]
     fn arrow_stream_gives_rows_as_it_arrives_and_is_refused_where_it_breaks_off() {
@@ -182,7 +194,7 @@ mod tests {
                 let mut n_rows = 0;
                 for frame in stream[..stream.len() - cut].chunks(frame_bytes) {
                     spool.push(frame).expect("Arrow");
-                    while let Some((piece, _)) = spool.piece().expect("rows") {
+                    while let Some((piece, _)) = spool.piece(false).expect("rows") {
                         n_rows += piece.documents.len();
                     }
                 }
@@ -192,6 +204,33 @@ mod tests {
                     "frames of {frame_bytes}, {cut} cut"
                 );
             }
+        }
+    }
+
+    #[test]
+    fn small_and_large_pieces_in_turns_give_every_row_once_in_order() {
+        let ids: ArrayRef = Arc::new(UInt64Array::from_iter_values(0..9_000));
+        let batch = RecordBatch::try_from_iter([("id", ids)]).expect("a batch");
+        let mut stream = StreamWriter::try_new(Vec::new(), &batch.schema()).expect("a stream");
+        stream.write(&batch).expect("written");
+        let mut spool = Spool::new(Columns::new(Names::default(), false), false).expect("a file");
+        spool
+            .push(&stream.into_inner().expect("whole"))
+            .expect("Arrow");
+        for (is_small, ids) in [
+            (true, 0..2_048),
+            (true, 2_048..4_096),
+            (false, 4_096..9_000),
+        ] {
+            let (piece, bytes) = spool.piece(is_small).expect("rows").expect("a piece");
+            assert_eq!(bytes, 8 * piece.documents.len());
+            assert!(
+                piece
+                    .documents
+                    .into_iter()
+                    .map(|row| row.id)
+                    .eq(ids.map(RawValue::Int))
+            );
         }
     }
 
@@ -210,7 +249,7 @@ mod tests {
             .expect("kept");
         spool.open().expect("it is whole");
         let mut sizes = Vec::new();
-        while let Some((piece, _)) = spool.piece().expect("rows") {
+        while let Some((piece, _)) = spool.piece(false).expect("rows") {
             sizes.push(piece.documents.len() as u64);
         }
         assert_eq!(sizes.iter().sum::<u64>(), n_rows);

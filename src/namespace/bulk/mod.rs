@@ -80,6 +80,11 @@ impl BulkLoad {
         std::mem::take(&mut self.commits)
     }
 
+    /// Whether batches are being buffered, so that each costs no commit.
+    pub fn is_buffering(&self) -> bool {
+        self.run.is_some()
+    }
+
     /// Validates a batch, and buffers or commits it.
     ///
     /// Errors: `InvalidRequest` with the detail `row` for a row of this batch, after which the load can go on; otherwise as
