@@ -769,7 +769,10 @@ fn check_dashboard(path: &str, text: &str, operating: &str) -> Vec<String> {
     let metrics = text.split(|c| !is_part(c));
     let metrics = metrics.filter(|word| word.starts_with("elacsym_"));
     let lost = metrics.filter(|word| {
-        let name = word.strip_suffix("_bucket").unwrap_or(word);
+        let name = ["_bucket", "_sum", "_count"]
+            .iter()
+            .find_map(|part| word.strip_suffix(part))
+            .unwrap_or(word);
         let told = |end: &str| operating.contains(&format!("`{name}{end}"));
         !told("`") && !told("{")
     });

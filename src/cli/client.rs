@@ -10,7 +10,7 @@ use clap::Args;
 use futures::Stream;
 use serde_json::Value;
 
-use super::{SettingsArgs, engine, wire};
+use super::{SettingsArgs, engine, preflight, wire};
 use crate::access::Keyring;
 use crate::error::{Error, ErrorKind, Result};
 use crate::http::{App, Router, local, router};
@@ -77,7 +77,7 @@ impl Client {
         }
         let settings = target.settings.load(&[])?;
         let parts = wire::parts(&settings).await?;
-        wire::ensure_conformance(&parts).await?;
+        preflight::check(&parts, &settings.storage).await?;
         let world = engine::world(&settings, &parts)?;
         let engine = Engine::new(world.clone(), engine::options(&settings));
         let app = App {

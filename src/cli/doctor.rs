@@ -1,6 +1,6 @@
 //! `elacsym doctor`: are the settings sound, does the store keep the laws? Cleans up after crashes.
 
-use super::wire;
+use super::{preflight, wire};
 use crate::config::Settings;
 use crate::error::Result;
 use crate::store;
@@ -12,8 +12,9 @@ pub(super) fn doctor(settings: &Settings) -> Result<()> {
     wire::runtime()?.block_on(async {
         let parts = wire::parts(settings).await?;
         println!("distance kernels: {}", kernel::selected());
-        println!("store: {}", parts.bucket.url());
-        wire::check_laws(&parts).await?;
+        println!("store: {}", parts.location);
+        preflight::check_file_system(&parts, &settings.storage)?;
+preflight::check_laws(&parts).await?;
         println!("store laws: all kept");
         if let Some(swept) = store::open::sweep(&settings.storage.url).await? {
             println!(

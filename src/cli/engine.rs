@@ -77,6 +77,7 @@ pub(super) fn options(settings: &Settings) -> EngineOptions {
         query_queue_ms: settings.query.max_queue_ms,
         query_bytes: settings.query.memory_bytes_of(memory_bytes()),
         write_limits: WriteLimits::default(),
+        per_namespace_metrics: settings.metrics.per_namespace,
     }
 }
 

@@ -13,7 +13,9 @@ mod health;
 mod import;
 mod inspect;
 mod namespaces;
+mod preflight;
 mod serve;
+mod top;
 mod wire;
 
 use std::path::PathBuf;
@@ -44,6 +46,8 @@ enum Command {
     Query(namespaces::QueryArgs),
     /// List, describe, delete and undelete namespaces
     Ns(namespaces::NsArgs),
+    /// Show a server's requests, latency, cache, store and busiest namespaces, live
+    Top(top::TopArgs),
     /// Print a stored object as JSON, or list keys; changes nothing
     Inspect(InspectArgs),
     /// Read and hash everything that is stored again, and tell what is damaged, missing or of no use; changes nothing
@@ -158,6 +162,7 @@ pub fn run() -> ExitCode {
         Command::Export(args) => export::export(args),
         Command::Query(args) => namespaces::query(args),
         Command::Ns(args) => namespaces::ns(args),
+        Command::Top(args) => top::top(args),
         Command::Inspect(args) => args
             .settings
             .load(&[])

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use tokio::net::TcpListener;
 
-use super::{demo, engine, wire};
+use super::{demo, engine, preflight, wire};
 use crate::background::{Background, BackgroundOptions};
 use crate::config::{CacheSettings, Settings};
 use crate::error::{Error, Result};
@@ -18,7 +18,7 @@ use crate::runtime::tasks::Tasks;
 use crate::runtime::{EventLoops, Shutdown, failpoint};
 use crate::store;
 use crate::store::cache::{CacheFolder, Disk};
-use crate::telemetry::log;
+use crate::telemetry::{log, otlp};
 
 /// Serves until SIGTERM or SIGINT.
 pub(super) fn serve(settings: Settings, with_demo: bool) -> Result<()> {
@@ -33,7 +33,10 @@ pub(super) fn serve(settings: Settings, with_demo: bool) -> Result<()> {
 
 async fn run(settings: Settings, with_demo: bool) -> Result<()> {
     let parts = wire::parts(&settings).await?;
-    wire::ensure_conformance(&parts).await?;
+    tracing::info!(store = parts.location, "opening the store");
+    preflight::check(&parts, &settings.storage).await?;
+    store::open::provide_tls();
+    let _traces = otlp::Export::start(&settings.environment, &parts.metrics.trace);
     let disk = cache_disk(&settings.cache).await;
     let world = World {
         disk: disk.clone().map(|folder| folder as Arc<dyn Disk>),

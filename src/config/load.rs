@@ -47,10 +47,16 @@ pub fn resolve(
     };
     let environment: Vec<_> = environment.into_iter().collect();
     let rust_log = source::rust_log(&environment);
+    let variables = environment
+        .iter()
+        .filter_map(|(name, value)| name.to_str().zip(value.to_str()));
+    let mut settings = Settings {
+        environment: variables.collect(),
+        ..Settings::default()
+    };
     assignments.extend(source::from_environment(environment));
     assignments.extend(source::from_flags(flags));
 
-    let mut settings = Settings::default();
     settings.log.rust_log = rust_log.filter(|_| !assignments.iter().any(sets_level));
     for assignment in &assignments {
         problems.extend(apply(&mut settings, assignment).err());

@@ -4,6 +4,7 @@
 //! between keys. Must not know: what the settings are used for, async, HTTP. Only `load.rs` touches a file
 //! or the environment. Read `sections.rs` first, then `load::load`.
 
+mod environment;
 mod keys;
 pub mod load;
 pub mod sections;
@@ -16,11 +17,12 @@ mod tests;
 
 use serde::Serialize;
 
+pub use environment::Environment;
 pub use load::{load, resolve};
 pub use sections::{
     AUTO, AuthSettings, BackgroundSettings, BulkSettings, CacheSettings, CompactionSettings,
-    ComputeSettings, FlushSettings, GcSettings, LogSettings, QuerySettings, RetentionSettings,
-    ServerSettings, StorageSettings, TailSettings, WalSettings,
+    ComputeSettings, FlushSettings, GcSettings, LogSettings, MetricsSettings, QuerySettings,
+    RetentionSettings, ServerSettings, StorageSettings, TailSettings, WalSettings,
 };
 pub use values::{Freshness, KeyDigest, LogFormat, Secret};
 
@@ -35,6 +37,8 @@ pub struct Settings {
     pub auth: AuthSettings,
     /// What is logged, and how.
     pub log: LogSettings,
+    /// The series of `/metrics`.
+    pub metrics: MetricsSettings,
     /// CPU work.
     pub compute: ComputeSettings,
     /// The commit log.
@@ -57,6 +61,9 @@ pub struct Settings {
     pub cache: CacheSettings,
     /// Admission of queries.
     pub query: QuerySettings,
+    /// Variables of the cloud providers and of OpenTelemetry.
+    #[serde(skip)]
+    pub environment: Environment,
 }
 
 /// The names of all keys, `section.key`, in the order of the file.

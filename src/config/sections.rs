@@ -49,7 +49,7 @@ pub struct StorageSettings {
     /// Region. Default none: the provider's own.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub region: Option<String>,
-    /// Access key id. Default none: the provider's own chain.
+    /// Access key id. Default none: the provider's variables, or the machine's role.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub access_key_id: Option<String>,
     /// Secret access key, never printed. Default none, as above.
@@ -57,7 +57,11 @@ pub struct StorageSettings {
     pub secret_access_key: Option<Secret>,
     /// Whether a plain `http://` endpoint is accepted. Default no: keys and rows would travel in the clear.
     pub allow_http: bool,
-    /// Time for one store request, milliseconds. Default 30 s: a 64 MiB object at 3 MiB/s.
+    /// Whether the cloud's instance metadata service is asked where no credentials are set. Default yes: roles work at once.
+    pub instance_metadata: bool,
+    /// Whether a directory on a network file system is accepted. Default no: it is safe for one machine only.
+    pub allow_network_fs: bool,
+    /// Longest wait for a reply or its next part, milliseconds; an upload gets a second more for each MiB. Default 30 s.
     pub request_timeout_ms: u64,
     /// Most attempts of one operation that is safe to repeat. Default 5: rides out a throttled second.
     pub retry_max_tries: u32,
@@ -74,6 +78,8 @@ impl Default for StorageSettings {
             access_key_id: None,
             secret_access_key: None,
             allow_http: false,
+            instance_metadata: true,
+            allow_network_fs: false,
             request_timeout_ms: 30_000,
             retry_max_tries: 5,
             retry_budget_ms: 30_000,
@@ -108,6 +114,13 @@ impl Default for LogSettings {
             rust_log: None,
         }
     }
+}
+
+/// `[metrics]`: the series of `/metrics`.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]
+pub struct MetricsSettings {
+    /// Whether the twenty busiest namespaces get series of their own. Default no: `/metrics` needs no key, and would show their names.
+    pub per_namespace: bool,
 }
 
 /// What leaves the choice of instructions to the program.

@@ -16,6 +16,11 @@ pub fn probe(number: u128) -> String {
     format!("probe/{number:032x}")
 }
 
+/// The certificate that the store at a location has passed a version of the laws.
+pub fn certificate(version: u32, location: &str) -> String {
+    format!("certified/{version}-{:032x}", xxh3_128(location.as_bytes()))
+}
+
 /// Where quarantine markers live.
 pub const QUARANTINE: &str = "quarantine/";
 

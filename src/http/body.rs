@@ -14,6 +14,7 @@ use super::error::Problem;
 use crate::error::{Error, ErrorKind, Result};
 use crate::runtime::clock::within_ms;
 use crate::runtime::{Meter, Permit};
+use crate::telemetry::Span;
 use crate::types::limits;
 
 /// Bodies up to this size are parsed where they arrive, bytes; larger ones would hold up other requests.
@@ -107,6 +108,8 @@ impl Payload {
         state: &AppState,
         parse: impl FnOnce(&[u8], &Meter) -> Result<T> + Send + 'static,
     ) -> Result<(T, Paid)> {
+        let span = Span::child("parse");
+        span.number("elacsym.bytes", self.bytes.len());
         let held = self.permits.iter().map(Permit::bytes).sum();
         let limit = PARSED_BYTES_BASE + PARSED_TIMES_MAX * self.bytes.len() as u64;
         let meter = Meter::new(state.budget.clone(), held, limit);

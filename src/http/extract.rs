@@ -17,7 +17,7 @@ use crate::namespace::IdempotencyKey;
 use crate::types::NamespaceName;
 
 /// Probes and scrapers carry no key.
-const OPEN: [&str; 6] = [LIVEZ, READY, READYZ, HEALTH, METRICS, OPENAPI];
+pub(super) const OPEN: [&str; 6] = [LIVEZ, READY, READYZ, HEALTH, METRICS, OPENAPI];
 
 const IDEMPOTENCY_KEY: &str = "idempotency-key";
 

@@ -1,4 +1,4 @@
-//! Around every request: its id, its time limit, panics, the body of errors, one log line, metrics.
+//! Around every request: its id, its time limit, panics, the body of errors, one log line, metrics, its span.
 
 use std::panic::AssertUnwindSafe;
 
@@ -9,11 +9,12 @@ use axum::response::{IntoResponse, Response};
 use futures::FutureExt;
 
 use super::error::Problem;
-use super::extract::{Caller, Started};
-use super::{AppState, BULK, NAMESPACE, SCHEMA, SERVED, unserved};
+use super::extract::{Caller, OPEN, Started};
+use super::{AppState, BULK, NAMESPACE, QUERY, SCHEMA, SERVED, unserved};
 use crate::error::Error;
 use crate::runtime::clock::within_ms;
-use crate::telemetry::Metrics;
+use crate::telemetry::metrics::known_method;
+use crate::telemetry::{Metrics, Span};
 use crate::types::{Entropy, limits};
 
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
@@ -30,7 +31,8 @@ pub(super) async fn observe(
     mut request: Request,
     next: Next,
 ) -> Response {
-    let started = Started(state.clock.monotonic_ms());
+    let began_us = state.clock.monotonic_us();
+    let started = Started(began_us / 1_000);
     let facts = Facts::new(&request, state.entropy.as_ref());
     request.extensions_mut().insert(started);
     request.extensions_mut().insert(facts.caller.clone());
@@ -40,14 +42,14 @@ pub(super) async fn observe(
         BULK => u64::MAX,
         _ => state.settings.request_timeout_ms,
     };
-    let answer = AssertUnwindSafe(next.run(request)).catch_unwind();
+    let answer = AssertUnwindSafe(facts.span.scope(next.run(request))).catch_unwind();
     let response = match within_ms(limit_ms, answer).await {
         Some(Ok(response)) => response,
         Some(Err(panic)) => Problem::from(panicked(&*panic)).into_response(),
         None => Problem::from(facts.timed_out(limit_ms)).into_response(),
     };
-    let response = facts.finish(response);
-    facts.record(&state, &response, started.elapsed_ms(&state));
+    let response = facts.finish(&state.metrics, response);
+    facts.record(&state, &response, state.clock.seconds_since(began_us));
     response
 }
 
@@ -58,6 +60,7 @@ struct Facts {
     route: &'static str,
     namespace: String,
     caller: Caller,
+    span: Span,
 }
 
 impl Facts {
@@ -69,6 +72,12 @@ impl Facts {
             route,
             namespace: namespace_of(route, request.uri().path()),
             caller: Caller::default(),
+            // Probes and scrapes would drown the traces of requests.
+            span: if OPEN.contains(&route) {
+                Span::default()
+            } else {
+                Span::server(route, request.headers())
+            },
         }
     }
 
@@ -89,9 +98,13 @@ impl Facts {
     }
 
     /// Gives errors their body and every answer its id.
-    fn finish(&self, mut response: Response) -> Response {
+    fn finish(&self, metrics: &Metrics, mut response: Response) -> Response {
         if let Some(problem) = response.extensions_mut().remove::<Problem>() {
             self.log_problem(&problem);
+            metrics.http.count_error(self.route, problem.error().code());
+            if problem.status().is_server_error() {
+                self.span.fail(problem.error().code());
+            }
             let headers = std::mem::take(response.headers_mut());
             response = problem.render(&self.request_id, headers);
         }
@@ -104,15 +117,31 @@ impl Facts {
     fn log_problem(&self, problem: &Problem) {
         let (status, request_id) = (problem.status().as_u16(), self.request_id.as_str());
         let (route, error) = (self.route, problem.error().chain());
+        let trace_id = self.span.trace_id();
         match status {
-            500 => tracing::error!(request_id, route, status, error, "request failed"),
-            501 => tracing::debug!(request_id, route, status, error, "request refused"),
-            502.. => tracing::warn!(request_id, route, status, error, "request failed"),
-            _ => tracing::debug!(request_id, route, status, error, "request refused"),
+            500 => tracing::error!(request_id, trace_id, route, status, error, "request failed"),
+            501 => tracing::debug!(
+                request_id,
+                trace_id,
+                route,
+                status,
+                error,
+                "request refused"
+            ),
+            502.. => tracing::warn!(request_id, trace_id, route, status, error, "request failed"),
+            _ => tracing::debug!(
+                request_id,
+                trace_id,
+                route,
+                status,
+                error,
+                "request refused"
+            ),
         }
     }
 
-    fn record(&self, state: &AppState, response: &Response, elapsed_ms: u64) {
+    fn record(&self, state: &AppState, response: &Response, seconds: f64) {
+        let (elapsed_ms, trace_id) = ((seconds * 1e3) as u64, self.span.trace_id());
         let status = response.status().as_u16();
         let (request_id, method) = (self.request_id.as_str(), self.method.as_str());
         let (route, namespace) = (self.route, self.namespace.as_str());
@@ -120,6 +149,7 @@ impl Facts {
         if elapsed_ms > state.settings.slow_request_ms {
             tracing::info!(
                 request_id,
+                trace_id,
                 method,
                 route,
                 status,
@@ -130,11 +160,23 @@ impl Facts {
             );
         } else {
             tracing::debug!(
-                request_id, method, route, status, elapsed_ms, namespace, key, "request"
+                request_id, trace_id, method, route, status, elapsed_ms, namespace, key, "request"
             );
         }
-        let seconds = elapsed_ms as f64 / 1_000.0;
         state.metrics.http.observe(route, method, status, seconds);
+        match (method, route, status) {
+            ("POST", NAMESPACE | BULK, _) => state.metrics.write.count_batch(status),
+            ("POST", QUERY, 400 | 422) => state.metrics.query.validation_errors_total.inc(),
+            _ => {}
+        }
+        let method = known_method(method);
+        self.span
+            .rename(format_args!("{method} {route}"))
+            .text("http.request.method", method)
+            .text("http.route", route)
+            .number("http.response.status_code", status)
+            .text("db.namespace", namespace)
+            .text("elacsym.request_id", request_id);
     }
 }
 

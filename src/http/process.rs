@@ -9,6 +9,7 @@ use serde_json::json;
 use super::AppState;
 use super::error::Problem;
 use crate::error::Error;
+use crate::telemetry::metrics::usage;
 
 /// 200 while the process answers at all.
 pub(super) async fn live() -> Response {
@@ -59,10 +60,11 @@ pub(super) async fn health(State(state): State<AppState>) -> Response {
 }
 
 /// All metrics in the Prometheus text format.
-pub(super) async fn metrics(State(state): State<AppState>) -> Response {
+pub(super) async fn metrics(State(state): State<AppState>) -> Result<Response, Problem> {
     let kind = (
         header::CONTENT_TYPE,
         "text/plain; version=0.0.4; charset=utf-8",
     );
-    ([kind], state.metrics.render()).into_response()
+    let page = state.metrics.render() + &usage::render(&state.engine.usage())?;
+    Ok(([kind], page).into_response())
 }

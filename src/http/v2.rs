@@ -23,6 +23,7 @@ use super::extract::{Author, Namespace, Started, idempotency_key, idempotency_te
 use crate::error::Error;
 use crate::query::reply::Found;
 use crate::runtime::Meter;
+use crate::telemetry::Span;
 
 type Answer = Result<Response, Problem>;
 
@@ -46,6 +47,7 @@ pub(super) async fn write(
     let conditional = batch.asks_documents();
     let outcome = state.engine.write(&name, batch, key).await?;
     let elapsed_ms = started.elapsed_ms(&state);
+    let _span = Span::child("encode");
     Ok(json_bytes(encode_write(&outcome, conditional, elapsed_ms)?))
 }
 
@@ -62,6 +64,7 @@ pub(super) async fn query(
     }
     let answers = state.engine.ask(&name, &body.asked).await?;
     let elapsed_ms = started.elapsed_ms(&state);
+    let _span = Span::child("encode");
     let bytes = encode_query(&answers, body.form, elapsed_ms)?;
     Ok(json_bytes(paid_answer(&state, bytes)?))
 }

@@ -18,9 +18,11 @@ use crate::types::{NamespaceId, SlotName, WalSeq};
 
 /// How long slots stay after the truncation that gave them up, on stores that are reached over HTTP: by
 /// the store's own clock, longer than any node trusts its proof. Milliseconds.
-pub(super) const LOG_GRACE_MS: i64 = 60 * 60 * 1_000;
-/// Floors closer together than this wait as one, milliseconds: bounds how many marks there are.
-const FLOOR_STEP_MS: i64 = LOG_GRACE_MS / 60;
+const LOG_GRACE_MS: i64 = 60 * 60 * 1_000;
+/// The same on Azure, where a request stays valid as long as its token: up to 28 hours.
+const AZURE_LOG_GRACE_MS: i64 = 30 * LOG_GRACE_MS;
+/// Most marks within one grace: floors that are closer together wait as one.
+const FLOOR_MARKS: i64 = 60;
 /// Manifests that are given up together where no block is: an entry for each would cost the log more than they take.
 const MANIFESTS_AT_ONCE: usize = 8;
 
@@ -147,14 +149,16 @@ impl Namespace {
             Err(error) => self.passed_over(&error),
         };
         let marks: Vec<(u64, i64, String)> = listed.into_iter().filter_map(mark).collect();
-        let newest = marks.last();
-        if newest.is_none_or(|(newest, age_ms, _)| *newest < floor && *age_ms >= FLOOR_STEP_MS) {
+        let (newest, grace_ms) = (marks.last(), self.shared.log_grace_ms());
+        if newest
+            .is_none_or(|(newest, age_ms, _)| *newest < floor && *age_ms >= grace_ms / FLOOR_MARKS)
+        {
             // One that comes to nothing is made after the next flush.
             let key = path::floor(self.id(), floor, now);
             bucket.create(&key, Bytes::new()).await?;
         }
         let standing =
-            |(mark, age_ms, _): &&(u64, i64, String)| *mark <= floor && *age_ms >= LOG_GRACE_MS;
+            |(mark, age_ms, _): &&(u64, i64, String)| *mark <= floor && *age_ms >= grace_ms;
         let past = marks.iter().rev().find(standing);
         let past = past.map_or(0, |(mark, ..)| *mark);
         for (_, _, key) in marks.iter().filter(|(mark, ..)| *mark < past) {
@@ -165,6 +169,15 @@ impl Namespace {
 }
 
 impl Shared {
+    /// The grace of truncated slots on a store over HTTP.
+    pub(super) fn log_grace_ms(&self) -> i64 {
+        if self.bucket.url().starts_with("az://") {
+            AZURE_LOG_GRACE_MS
+        } else {
+            LOG_GRACE_MS
+        }
+    }
+
     /// Deletes blocks in ascending order; in a block the head first, confirmed gone before the rest: a head
     /// that still stands proves that no later slot has been deleted. Gives how many slots were deleted.
     pub(super) async fn delete_blocks_below(&self, id: NamespaceId, floor: u64) -> Result<u64> {

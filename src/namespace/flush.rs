@@ -21,6 +21,7 @@ use crate::lsm::{Applied, Entry, State};
 use crate::runtime::clock::sleep_ms;
 use crate::runtime::{FailPoint, failpoint};
 use crate::store::StoreKind;
+use crate::telemetry::Span;
 use crate::types::{WalSeq, limits};
 
 /// How often a caller that waits for another flusher looks again, milliseconds.
@@ -214,9 +215,17 @@ impl Namespace {
                 Claimed::Nothing(seq) => return Ok(Flushed::Nothing(seq)),
                 Claimed::Busy => sleep_ms(LOOK_AGAIN_MS).await,
                 Claimed::Ours(claim, view) => {
-                    let flushed = match self.flush_under(claim, &view).await {
+                    let links = self
+                        .commit_spans
+                        .select(|seq| view.state.flushed_seq.0 < seq && seq <= view.seq.0);
+                    let span = Span::job("flush", links);
+                    span.text("db.namespace", &self.name)
+                        .number("elacsym.rows", view.tail.live_rows);
+                    self.segment_spans.push(claim.0, &span);
+                    let flushed = match span.scope(self.flush_under(claim, &view)).await {
                         Ok(flushed) => flushed,
                         Err(error) => {
+                            span.fail(error.code());
                             self.abort(ClaimKind::Flush, claim).await;
                             return Err(error);
                         }

@@ -17,12 +17,14 @@ use super::index_build::Builder;
 use super::open;
 use super::options::Compaction;
 use super::read::Probe;
+use super::usage::Activity;
 use super::write::CommitQueue;
 use crate::error::{Error, ErrorKind, Result};
 use crate::filter::RowMask;
 use crate::format::{Slot, path};
 use crate::lsm::{self, Applied, Entry, Segment, State, Tail, TailView};
 use crate::segment::SegmentReader;
+use crate::telemetry::{Links, Span};
 use crate::types::{NamespaceId, NamespaceName, NamespaceSchema, SlotName, WalSeq};
 use crate::wal::{Advanced, Proof, Wal};
 
@@ -180,6 +182,11 @@ pub(crate) struct Namespace {
     pub(crate) compactor: Compactor,
     pub(crate) collector: Collector,
     pub(super) waits: Waits,
+    pub(super) activity: Activity,
+    /// Spans of commits, for their flush.
+    pub(super) commit_spans: Links,
+    /// Spans that made segments, by claim, for their merge.
+    pub(super) segment_spans: Links,
     /// The slot at which the log could not be read on: nothing is appended before it reads well.
     stopped: Mutex<Option<SlotName>>,
     /// When its view was last proven current, monotonic milliseconds.
@@ -208,6 +215,9 @@ impl Namespace {
             compactor: Compactor::default(),
             collector: Collector::default(),
             waits: Waits::default(),
+            activity: Activity::default(),
+            commit_spans: Links::default(),
+            segment_spans: Links::default(),
             stopped: Mutex::default(),
             proven_at_ms: AtomicU64::new(began_ms),
             used_at_ms: AtomicU64::new(now),
@@ -323,6 +333,7 @@ impl Namespace {
                     *slot = Some(log);
                     return Err(error);
                 }
+                let _span = self.observe_replay(&adopted);
                 log.adopt(Arc::from(state), &adopted)?;
                 log.proof = proof;
             }
@@ -336,6 +347,27 @@ impl Namespace {
         *slot = Some(log);
         self.prove(began_ms);
         Ok(CaughtUp { view, reopened })
+    }
+
+    /// Records how late the commits of other nodes arrive, and starts a span that names them.
+    fn observe_replay(&self, adopted: &[(Slot, Applied)]) -> Option<Span> {
+        let (first, last) = (&adopted.first()?.0.header, &adopted.last()?.0.header);
+        let lag_ms = self
+            .shared
+            .clock
+            .now()
+            .0
+            .saturating_sub(first.written_at.0)
+            .max(0);
+        self.shared
+            .metrics
+            .wal
+            .replication_lag_seconds
+            .observe(lag_ms as f64 / 1e3);
+        let span = Span::child("log.replay");
+        span.number("elacsym.first_seq", first.seq.0)
+            .number("elacsym.seq", last.seq.0);
+        Some(span)
     }
 
     /// Opens the log anew.

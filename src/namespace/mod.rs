@@ -32,6 +32,7 @@ mod read;
 mod reap;
 mod registry;
 mod repair;
+mod requests;
 mod rest;
 mod salvage;
 mod stats;
@@ -39,6 +40,7 @@ mod strays;
 #[cfg(test)]
 mod tests;
 mod upload;
+mod usage;
 mod warm;
 mod writable;
 mod write;
@@ -55,8 +57,7 @@ use crate::format::corrupt;
 use crate::lsm::state::Life;
 use crate::lsm::{Segment, State};
 use crate::manifest::{self, Written};
-use crate::query::reply::{Answers, Reply};
-use crate::query::request::{Consistency, Query, Questions};
+use crate::query::request::Consistency;
 use crate::rows::RowSum;
 use crate::runtime::MemoryBudget;
 use crate::runtime::compute::ComputePool;
@@ -64,10 +65,10 @@ use crate::runtime::shutdown::Shutdown;
 use crate::runtime::tasks::Tasks;
 use crate::segment::{SegmentReader, missing};
 use crate::store::cache::{BlockCache, CacheLimits, Disk};
-use crate::store::count::RequestCounter;
 use crate::store::{Bucket, read_proved};
+use crate::telemetry::Span;
 use crate::telemetry::metrics::Metrics;
-use crate::types::document::{SchemaSpec, WriteBatch, WriteOutcome};
+use crate::types::document::{SchemaSpec, WriteBatch};
 use crate::types::settings::SettingsChange;
 use crate::types::{
     Clock, Entropy, NamespaceId, NamespaceName, NamespaceSchema, ObjectRef, WalSeq,
@@ -94,7 +95,6 @@ use read::{Answer, Gone, PastViews, RESTARTS_MAX, RecallFloor, RecallSample, is_
 use registry::Registry;
 use repair::Rebuilt;
 use writable::Writable;
-use write::Request;
 
 /// The share of the memory for tails that states of the past may take besides.
 const PAST_SHARE: u64 = 8;
@@ -286,94 +286,6 @@ impl Engine {
         }
     }
 
-    /// Writes: resolves once the request is durable and visible to every strong read.
-    ///
-    /// The first write with documents creates the namespace, unless it says otherwise. Errors: `InvalidRequest` (nothing changed),
-    /// `NotFound` for a write without documents to a namespace that does not exist, `QuotaExceeded`,
-    /// `Unavailable` (nothing changed), `OutcomeUnknown`. Cancel safe: the write may still happen.
-    pub async fn write(
-        &self,
-        name: &NamespaceName,
-        batch: WriteBatch,
-        key: Option<IdempotencyKey>,
-    ) -> Result<WriteOutcome> {
-        let written = self.try_write(name, batch, key).await;
-        self.shared.noted(written)
-    }
-
-    async fn try_write(
-        &self,
-        name: &NamespaceName,
-        mut batch: WriteBatch,
-        key: Option<IdempotencyKey>,
-    ) -> Result<WriteOutcome> {
-        batch.author = batch.author.filter(|_| self.shared.options.names_authors());
-        let request = Request {
-            batch: Arc::new(batch),
-            key,
-        };
-        for _ in 0..TRIES_MAX {
-            let namespace = match self.registry.find(name).await? {
-                Some(open) => open,
-                None => {
-                    if !creates(&request.batch) {
-                        return Err(not_found(name));
-                    }
-                    // What cannot be written must not create anything.
-                    bind::bind(&NamespaceSchema::default(), &request.batch)?;
-                    self.registry.find_or_create(name).await?
-                }
-            };
-            match namespace.write(request.clone()).await {
-                Err(error) if error.code() == "namespace_not_found" => {
-                    self.registry.forget(&namespace);
-                }
-                outcome => return outcome.inspect_err(|error| namespace.consider_repair(error)),
-            }
-        }
-        Err(restless(name))
-    }
-
-    /// Answers a query. Errors: `NotFound`, `InvalidRequest`, `Unavailable`, `Corrupted`. Cancel safe.
-    pub async fn query(&self, name: &NamespaceName, query: Query) -> Result<Reply> {
-        let answers = self.ask(name, &Questions::from(query)).await?;
-        Ok(Reply::from(answers))
-    }
-
-    /// Answers all questions of a request, from one state. Errors and cancel safety: as `query`.
-    pub async fn ask(&self, name: &NamespaceName, asked: &Questions) -> Result<Answers> {
-        let _turn = self.shared.admission.turn(name).await?;
-        // What it takes to open the namespace counts too.
-        let counter = RequestCounter::default();
-        let mut answers = counter.scope(self.ask_in_turn(name, asked)).await?;
-        let store = counter.snapshot();
-        let coverage = &mut answers.coverage;
-        coverage.round_trips = store.waves;
-        coverage.store_gets = store.requests();
-        coverage.store_bytes = store.read_bytes;
-        coverage.disk_bytes = store.disk_bytes;
-        coverage.memory_bytes = store.memory_bytes;
-        Ok(answers)
-    }
-
-    async fn ask_in_turn(&self, name: &NamespaceName, asked: &Questions) -> Result<Answers> {
-        for _ in 0..TRIES_MAX {
-            let found = self.registry.find_for(name, Some(asked)).await;
-            let found = self.shared.noted(found)?.ok_or_else(|| not_found(name))?;
-            let namespace = found.namespace;
-            let answer = match found.newest {
-                // Opened since this call began, which is as fresh as can be.
-                Some(newest) => namespace.ask_of(asked, newest, found.early).await,
-                None => namespace.ask(asked).await,
-            };
-            match self.shared.noted(answer)? {
-                Answer::Is(answers) => return Ok(answers),
-                Answer::Dropped => self.registry.forget(&namespace),
-            }
-        }
-        Err(restless(name))
-    }
-
     /// Describes a namespace, strongly consistent. Errors: `NotFound`, `Unavailable`. Cancel safe.
     pub async fn describe(&self, name: &NamespaceName) -> Result<Description> {
         for _ in 0..TRIES_MAX {
@@ -461,6 +373,7 @@ impl Engine {
         work: impl Future<Output = Result<T>> + Send + 'static,
     ) -> Result<T> {
         let (sender, receiver) = tokio::sync::oneshot::channel();
+        let work = Span::current().scope(work);
         self.shared.tasks.spawn(async move {
             // Nobody waits for it if the caller has gone.
             let _ = sender.send(work.await);

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::error::{Error, Result};
+use crate::error::{Error, ErrorKind, Result};
 use crate::format::corrupt;
 use crate::format::path::{self, NameKey};
 use crate::format::record::{self, Genesis, Hint, NameRecord};
@@ -48,7 +48,26 @@ pub(crate) async fn look(bucket: &dyn Bucket, name: &NamespaceName) -> Result<(u
     let prefix = path::name_prefix(name);
     let hint_key = path::name_hint(name);
     let (listed, hint) = futures::join!(bucket.list(&prefix, None, None), bucket.get(&hint_key));
-    let newest = newest_record(name, &listed?)?;
+    let listed = listed?;
+    // Without the slash, the prefix is compared with the folder's own name.
+    if !listed.is_empty()
+        && bucket.may_ignore_case()
+        && bucket
+            .list(prefix.trim_end_matches('/'), None, Some(1))
+            .await?
+            .is_empty()
+    {
+        let message = format!(
+            "namespace `{name}` differs only by letter case from another, live or deleted, and the store's file system ignores \
+             case: choose another name"
+        );
+        return Err(Error::new(
+            ErrorKind::Conflict,
+            "namespace_case_conflict",
+            message,
+        ));
+    }
+    let newest = newest_record(name, &listed)?;
     // The hint is advisory: one that cannot be read is no hint.
     let hint = hint.ok().and_then(GetOutcome::found).and_then(|found| {
         let hint: Hint = record::decode(&hint_key, &found.bytes).ok()?;

@@ -51,6 +51,8 @@ pub struct EngineOptions {
     pub query_queue_ms: u64,
     /// What one write may change.
     pub write_limits: WriteLimits,
+    /// Whether requests are counted by namespace.
+    pub per_namespace_metrics: bool,
 }
 
 impl EngineOptions {
@@ -197,6 +199,7 @@ impl Default for EngineOptions {
             query_bytes: limits::QUERY_BYTES_DEFAULT,
             query_queue_ms: 800,
             write_limits: WriteLimits::default(),
+            per_namespace_metrics: false,
         }
     }
 }

@@ -10,7 +10,6 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use futures::stream::{self, StreamExt, TryStreamExt};
 
-use super::clean::LOG_GRACE_MS;
 use super::lifecycle::{is_purge, purged};
 use super::name::{self, Meaning};
 use super::{Engine, Namespace, Shared};
@@ -323,5 +322,5 @@ async fn delete_below(shared: &Shared, prefix: &str, but: &str) -> Result<u64> {
 async fn is_old(shared: &Shared, key: &str, now: Timestamp) -> Result<bool> {
     let listed = shared.bucket.list(key, None, Some(1)).await?;
     let written = listed.first().map_or(now, |object| object.last_modified);
-    Ok(now.0.saturating_sub(written.0) >= LOG_GRACE_MS)
+    Ok(now.0.saturating_sub(written.0) >= shared.log_grace_ms())
 }

@@ -22,6 +22,7 @@ use crate::lsm::naming::{self, Step};
 use crate::lsm::{Entry, Rotation, State, Tail};
 use crate::query::request::Questions;
 use crate::store::{Resolved, StoreKind, create_once};
+use crate::telemetry::Span;
 use crate::types::{NamespaceId, NamespaceName};
 use crate::wal::{Appended, Proof, Wal};
 
@@ -86,13 +87,18 @@ impl Registry {
         if let Some(open) = self.get(name) {
             return Ok(Some(Found::open(open)));
         }
-        Ok(match Box::pin(self.resolve_live(name, asked)).await? {
-            Ok(found) => {
-                self.keep(Arc::clone(&found.namespace));
-                Some(found)
-            }
-            Err(_next_record) => None,
-        })
+        Ok(
+            match Span::child("open")
+                .scope(Box::pin(self.resolve_live(name, asked)))
+                .await?
+            {
+                Ok(found) => {
+                    self.keep(Arc::clone(&found.namespace));
+                    Some(found)
+                }
+                Err(_next_record) => None,
+            },
+        )
     }
 
     /// Opens a name, or creates it empty.

@@ -45,6 +45,7 @@ mod sum;
 mod text;
 mod tools;
 mod types;
+mod usage;
 mod vectors;
 mod writes;
 mod written;

@@ -7,7 +7,7 @@ use std::fmt;
 use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
 
-use super::{Bucket, CreateOutcome, StoreError};
+use super::{Attempts, Bucket, CreateOutcome, StoreError, StoreKind};
 use crate::types::Entropy;
 
 /// How often the check begins at most.
@@ -48,7 +48,7 @@ impl std::error::Error for Violation {}
 type Law = for<'a> fn(Scratch<'a>) -> BoxFuture<'a, Result<(), Violation>>;
 
 /// All laws in the order they are checked.
-pub const LAWS: [(&str, Law); 10] = [
+pub const LAWS: [(&str, Law); 11] = [
     ("create_twice", |scratch| Box::pin(create_twice(scratch))),
     ("create_race", |scratch| Box::pin(create_race(scratch))),
     ("get_after_create", |scratch| {
@@ -68,6 +68,9 @@ pub const LAWS: [(&str, Law); 10] = [
     }),
     ("put_overwrites", |scratch| {
         Box::pin(put_overwrites(scratch))
+    }),
+    ("case_sensitive", |scratch| {
+        Box::pin(case_sensitive(scratch))
     }),
 ];
 
@@ -171,12 +174,33 @@ impl Scratch<'_> {
             })
     }
 
-    async fn create(&self, name: &str, bytes: &Bytes) -> Result<CreateOutcome, Violation> {
+    /// Creates an object; waits and tries again where the store asks for that. Also returns whether it did.
+    async fn create(&self, name: &str, bytes: &Bytes) -> Result<(CreateOutcome, bool), Violation> {
+        let (mut attempts, mut n_tries) = (Attempts::default(), 0);
+        loop {
+            let outcome = self.try_create(name, bytes).await?;
+            n_tries += 1;
+            let wait_ms = match &outcome {
+                CreateOutcome::Unknown(error) if n_tries < TRIES_MAX => error.retry_after_ms(),
+                _ => None,
+            };
+            if wait_ms.is_none() || !self.bucket.back_off(&mut attempts, wait_ms).await {
+                return Ok((outcome, n_tries > 1));
+            }
+        }
+    }
+
+    async fn try_create(&self, name: &str, bytes: &Bytes) -> Result<CreateOutcome, Violation> {
         self.answered(self.bucket.create(&self.key(name), bytes.clone()).await)
     }
 
     async fn must_create(&self, name: &str, bytes: &Bytes) -> Result<(), Violation> {
-        let outcome = self.create(name, bytes).await?;
+        let (outcome, is_repeated) = self.create(name, bytes).await?;
+        if is_repeated && matches!(outcome, CreateOutcome::Exists) {
+            return self
+                .must_hold(name, bytes, "the bytes of an earlier attempt")
+                .await;
+        }
         let created = matches!(outcome, CreateOutcome::Created { .. });
         self.expect_outcome(created, "a create of a new key to be Created", &outcome)
     }
@@ -212,7 +236,7 @@ async fn create_twice(scratch: Scratch<'_>) -> Result<(), Violation> {
     let (first, second) = (Bytes::from_static(b"first"), Bytes::from_static(b"second"));
     scratch.must_create("once", &first).await?;
     for bytes in [&second, &first] {
-        let outcome = scratch.create("once", bytes).await?;
+        let (outcome, _) = scratch.create("once", bytes).await?;
         let exists = matches!(outcome, CreateOutcome::Exists);
         scratch.expect_outcome(exists, "a second create to be Exists", &outcome)?;
     }
@@ -226,7 +250,7 @@ async fn create_race(scratch: Scratch<'_>) -> Result<(), Violation> {
         let bodies: Vec<Bytes> = (0..RACERS)
             .map(|racer| Bytes::from(format!("round {round} racer {racer}")))
             .collect();
-        let racers = bodies.iter().map(|body| scratch.create(&name, body));
+        let racers = bodies.iter().map(|body| scratch.try_create(&name, body));
         let outcomes = join_all(racers).await;
         judge_race(&scratch, &name, &bodies, outcomes).await?;
     }
@@ -422,11 +446,27 @@ async fn put_overwrites(scratch: Scratch<'_>) -> Result<(), Violation> {
         let expected = "the bytes of the last put";
         scratch.must_hold("hint", &bytes, expected).await?;
     }
-    let outcome = scratch.create("hint", &Bytes::new()).await?;
+    let (outcome, _) = scratch.create("hint", &Bytes::new()).await?;
     let exists = matches!(outcome, CreateOutcome::Exists);
     scratch.expect_outcome(
         exists,
         "a create of a key that was put to be Exists",
         &outcome,
+    )
+}
+
+async fn case_sensitive(scratch: Scratch<'_>) -> Result<(), Violation> {
+    // Directories on macOS ignore case by default; there the engine refuses namespaces whose names collide.
+    if scratch.bucket.kind() == StoreKind::Local {
+        return Ok(());
+    }
+    scratch
+        .must_create("Case", &Bytes::from_static(b"upper"))
+        .await?;
+    let found = scratch.answered(scratch.bucket.get(&scratch.key("case")).await)?;
+    scratch.expect(
+        found.is_missing(),
+        "`Case` and `case` to be two keys",
+        found,
     )
 }

@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use async_trait::async_trait;
 use bytes::Bytes;
 
-use super::{Bucket, CreateOutcome, GetOutcome, Listed, StoreError, StoreKind};
+use super::{Attempts, Bucket, CreateOutcome, GetOutcome, Listed, StoreError, StoreKind};
 
 /// Requests by operation, and bytes; `later - earlier` is what happened in between.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -234,6 +234,14 @@ impl Bucket for Counting {
 
     async fn let_go(&self, key: &str) {
         self.inner.let_go(key).await;
+    }
+
+    async fn back_off(&self, attempts: &mut Attempts, retry_after_ms: Option<u64>) -> bool {
+        self.inner.back_off(attempts, retry_after_ms).await
+    }
+
+    fn may_ignore_case(&self) -> bool {
+        self.inner.may_ignore_case()
     }
 
     fn kind(&self) -> StoreKind {

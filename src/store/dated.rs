@@ -18,6 +18,7 @@ pub(crate) struct Dated {
     inner: Arc<dyn Bucket>,
     now_ms: AtomicI64,
     kind: StoreKind,
+    url: &'static str,
     /// When each object was written last, by its clock.
     written: Mutex<BTreeMap<String, Timestamp>>,
 }
@@ -29,8 +30,14 @@ impl Dated {
             inner,
             now_ms: AtomicI64::new(now_ms),
             kind,
+            url: "memory://",
             written: Mutex::default(),
         }
+    }
+
+    /// Gives it another URL.
+    pub(crate) fn named(self, url: &'static str) -> Self {
+        Self { url, ..self }
     }
 
     /// Moves the clock on by so much, or back.
@@ -109,6 +116,6 @@ impl Bucket for Dated {
     }
 
     fn url(&self) -> &str {
-        self.inner.url()
+        self.url
     }
 }

@@ -2,6 +2,10 @@
 
 use crate::error::{Error, ErrorKind};
 
+/// The reason given where a store answers a create with 501.
+pub(super) const NO_PUT_IF_ABSENT: &str =
+    "no put-if-absent: the store answers conditional writes with 501 Not Implemented";
+
 /// A failed store operation. Kept apart: certainly nothing happened, or nobody knows.
 ///
 /// For the idempotent operations the same line decides about retries: a `Determinate` refusal would be
@@ -27,6 +31,8 @@ pub enum StoreError {
         key: String,
         /// What was seen.
         reason: String,
+        /// The wait that the store asks for before the next attempt.
+        retry_after_ms: Option<u64>,
     },
 }
 
@@ -54,11 +60,23 @@ impl StoreError {
             operation,
             key: key.into(),
             reason: reason.to_string(),
+            retry_after_ms: None,
         }
     }
-}
 
-impl StoreError {
+    /// The wait that the store asks for before the next attempt.
+    pub fn retry_after_ms(&self) -> Option<u64> {
+        match self {
+            Self::Determinate { .. } => None,
+            Self::Indeterminate { retry_after_ms, .. } => *retry_after_ms,
+        }
+    }
+
+    /// Whether the store said that it has no conditional writes.
+    pub fn lacks_put_if_absent(&self) -> bool {
+        matches!(self, Self::Determinate { reason, .. } if reason == NO_PUT_IF_ABSENT)
+    }
+
     /// Whether asking an idempotent operation again may help.
     pub fn may_pass(&self) -> bool {
         match self {

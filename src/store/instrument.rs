@@ -1,4 +1,4 @@
-//! Metrics of a bucket: requests by operation and outcome, seconds and bytes by operation.
+//! Metrics and spans of a bucket: requests by operation and outcome, seconds and bytes by operation.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -9,11 +9,12 @@ use prometheus::{HistogramOpts, HistogramVec, IntCounterVec, Opts, Registry};
 
 use super::{Bucket, CreateOutcome, GetOutcome, Listed, StoreError, StoreKind};
 use crate::error::{Error, Result};
+use crate::telemetry::Span;
 use crate::types::Clock;
 
 /// Upper bounds of the latency buckets, seconds: a local fsync to a slow cross-region reply.
-const SECONDS_BUCKETS: [f64; 12] = [
-    0.001, 0.002, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0, 30.0,
+const SECONDS_BUCKETS: [f64; 14] = [
+    0.0001, 0.0005, 0.001, 0.002, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0, 30.0,
 ];
 
 /// The metric families of all stores of a process. Cloning shares them.
@@ -91,8 +92,22 @@ impl Instrumented {
         }
     }
 
-    fn record(&self, operation: &'static str, started_ms: u64, outcome: &str, n_bytes: usize) {
-        let spent_ms = self.clock.monotonic_ms().saturating_sub(started_ms);
+    /// Makes a request within a span, whose name ends with the operation. `summary` gives its outcome and its bytes.
+    async fn observe<T: Send>(
+        &self,
+        name: &'static str,
+        key: &str,
+        request: impl Future<Output = T> + Send,
+        summary: impl FnOnce(&T) -> (&'static str, usize) + Send,
+    ) -> T {
+        let (span, began_us) = (Span::client(name), self.clock.monotonic_us());
+        let answer = span.text("elacsym.key", key).scope(request).await;
+        let (operation, (outcome, n_bytes)) = (name.trim_start_matches("store."), summary(&answer));
+        span.text("elacsym.outcome", outcome)
+            .number("elacsym.bytes", n_bytes);
+        if matches!(outcome, "refused" | "failed" | "unknown") {
+            span.fail(outcome);
+        }
         let metrics = &self.metrics;
         metrics
             .requests
@@ -101,25 +116,29 @@ impl Instrumented {
         metrics
             .seconds
             .with_label_values(&[operation])
-            .observe(spent_ms as f64 / 1_000.0);
+            .observe(self.clock.seconds_since(began_us));
         metrics
             .bytes
             .with_label_values(&[operation])
             .inc_by(n_bytes as u64);
+        answer
     }
+}
 
-    fn record_fetch(
-        &self,
-        operation: &'static str,
-        started_ms: u64,
-        outcome: &Result<GetOutcome, StoreError>,
-    ) {
-        let (label, n_bytes) = match outcome {
-            Ok(GetOutcome::Found(fetched)) => ("ok", fetched.bytes.len()),
-            Ok(GetOutcome::Missing { .. }) => ("missing", 0),
-            Err(error) => (label_of(error), 0),
-        };
-        self.record(operation, started_ms, label, n_bytes);
+fn fetched(outcome: &Result<GetOutcome, StoreError>) -> (&'static str, usize) {
+    match outcome {
+        Ok(GetOutcome::Found(fetched)) => ("ok", fetched.bytes.len()),
+        Ok(GetOutcome::Missing { .. }) => ("missing", 0),
+        Err(error) => (label_of(error), 0),
+    }
+}
+
+fn created(outcome: &Result<CreateOutcome, StoreError>) -> &'static str {
+    match outcome {
+        Ok(CreateOutcome::Created { .. }) => "created",
+        Ok(CreateOutcome::Exists) => "exists",
+        Ok(CreateOutcome::Unknown(_)) => "unknown",
+        Err(error) => label_of(error),
     }
 }
 
@@ -140,39 +159,37 @@ fn label<T>(outcome: &Result<T, StoreError>) -> &'static str {
 #[async_trait]
 impl Bucket for Instrumented {
     async fn create(&self, key: &str, bytes: Bytes) -> Result<CreateOutcome, StoreError> {
-        let started_ms = self.clock.monotonic_ms();
         let n_bytes = bytes.len();
-        let outcome = self.inner.create(key, bytes).await;
-        let label = match &outcome {
-            Ok(CreateOutcome::Created { .. }) => "created",
-            Ok(CreateOutcome::Exists) => "exists",
-            Ok(CreateOutcome::Unknown(_)) => "unknown",
-            Err(error) => label_of(error),
-        };
-        self.record("create", started_ms, label, n_bytes);
-        outcome
+        self.observe(
+            "store.create",
+            key,
+            self.inner.create(key, bytes),
+            |outcome| (created(outcome), n_bytes),
+        )
+        .await
     }
 
     async fn put(&self, key: &str, bytes: Bytes) -> Result<(), StoreError> {
-        let started_ms = self.clock.monotonic_ms();
         let n_bytes = bytes.len();
-        let outcome = self.inner.put(key, bytes).await;
-        self.record("put", started_ms, label(&outcome), n_bytes);
-        outcome
+        self.observe("store.put", key, self.inner.put(key, bytes), |outcome| {
+            (label(outcome), n_bytes)
+        })
+        .await
     }
 
     async fn get(&self, key: &str) -> Result<GetOutcome, StoreError> {
-        let started_ms = self.clock.monotonic_ms();
-        let outcome = self.inner.get(key).await;
-        self.record_fetch("get", started_ms, &outcome);
-        outcome
+        self.observe("store.get", key, self.inner.get(key), fetched)
+            .await
     }
 
     async fn get_range(&self, key: &str, range: Range<u64>) -> Result<GetOutcome, StoreError> {
-        let started_ms = self.clock.monotonic_ms();
-        let outcome = self.inner.get_range(key, range).await;
-        self.record_fetch("get_range", started_ms, &outcome);
-        outcome
+        self.observe(
+            "store.get_range",
+            key,
+            self.inner.get_range(key, range),
+            fetched,
+        )
+        .await
     }
 
     async fn list(
@@ -181,21 +198,28 @@ impl Bucket for Instrumented {
         start_after: Option<&str>,
         limit: Option<usize>,
     ) -> Result<Vec<Listed>, StoreError> {
-        let started_ms = self.clock.monotonic_ms();
-        let outcome = self.inner.list(prefix, start_after, limit).await;
-        self.record("list", started_ms, label(&outcome), 0);
-        outcome
+        self.observe(
+            "store.list",
+            prefix,
+            self.inner.list(prefix, start_after, limit),
+            |outcome| (label(outcome), 0),
+        )
+        .await
     }
 
     async fn delete(&self, key: &str) -> Result<(), StoreError> {
-        let started_ms = self.clock.monotonic_ms();
-        let outcome = self.inner.delete(key).await;
-        self.record("delete", started_ms, label(&outcome), 0);
-        outcome
+        self.observe("store.delete", key, self.inner.delete(key), |outcome| {
+            (label(outcome), 0)
+        })
+        .await
     }
 
     async fn let_go(&self, key: &str) {
         self.inner.let_go(key).await;
+    }
+
+    fn may_ignore_case(&self) -> bool {
+        self.inner.may_ignore_case()
     }
 
     fn kind(&self) -> StoreKind {

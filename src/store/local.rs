@@ -30,9 +30,11 @@ use crate::runtime::FailPoint;
 use crate::runtime::failpoint::{self, Arrival};
 use crate::types::{Timestamp, limits};
 
+mod mounts;
 mod sweep;
 mod walk;
 
+pub use mounts::network_file_system;
 use sweep::Sweep;
 pub use sweep::Swept;
 
@@ -211,6 +213,11 @@ impl Bucket for LocalBucket {
                 Ok(())
             })
             .await;
+    }
+
+    fn may_ignore_case(&self) -> bool {
+        // Every store in use has the object `STORE`.
+        self.disk.root.join("sTORE").exists()
     }
 
     fn kind(&self) -> StoreKind {

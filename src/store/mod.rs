@@ -13,6 +13,9 @@ use bytes::Bytes;
 use crate::types::Timestamp;
 
 pub mod cache;
+#[cfg(test)]
+pub(crate) mod case_folding;
+mod clients;
 pub mod conformance;
 pub mod count;
 #[cfg(test)]
@@ -21,21 +24,24 @@ pub mod error;
 #[cfg(any(test, feature = "fault"))]
 pub mod fault;
 pub mod hedge;
-mod http_date;
 pub mod instrument;
 pub mod key;
 pub mod local;
 pub mod object;
 pub mod open;
+mod options;
 pub mod probe;
 mod proved;
+mod provider;
 pub mod resolve;
 pub mod retry;
 #[cfg(test)]
 mod tests;
+mod transport;
 
 pub use error::StoreError;
-pub use open::{StoreOptions, open};
+pub use open::open;
+pub use options::StoreOptions;
 pub use probe::probe;
 pub use proved::{Proved, read_proved};
 pub use resolve::{Resolved, create_once};
@@ -129,6 +135,13 @@ pub enum StoreKind {
     Http,
 }
 
+/// The failed attempts of one create, for [`Bucket::back_off`].
+#[derive(Debug, Default)]
+pub struct Attempts {
+    n_failed: u32,
+    waited_ms: u64,
+}
+
 /// The store as the rest of Elacsym sees it. Keys are relative to the bucket URL's prefix.
 ///
 /// Every method is cancel safe in the sense that dropping it leaves each object whole; a dropped
@@ -156,6 +169,15 @@ pub trait Bucket: Send + Sync + fmt::Debug {
     /// Says that hardly anybody on this machine will read an object soon. Advice: no read changes by it, and that
     /// it failed is told to nobody.
     async fn let_go(&self, _key: &str) {}
+    /// Waits before the caller repeats a create, at least as long as the store asked; `false` once the retry budget is spent.
+    /// A bucket without a retry policy does not wait.
+    async fn back_off(&self, _attempts: &mut Attempts, _retry_after_ms: Option<u64>) -> bool {
+        true
+    }
+    /// Whether keys that differ only by letter case may name one object. Listings still give the case that it was created with.
+    fn may_ignore_case(&self) -> bool {
+        false
+    }
     /// How the store is reached.
     fn kind(&self) -> StoreKind;
     /// The URL, without secrets, for messages.

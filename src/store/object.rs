@@ -15,11 +15,13 @@ use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::memory::InMemory;
 use object_store::path::Path;
 use object_store::{
-    Error as ObjectError, Extensions, GetOptions, GetRange, ObjectMeta, ObjectStore,
-    ObjectStoreExt, PutMode, PutOptions, PutPayload,
+    Error as ObjectError, GetOptions, GetRange, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode,
+    PutPayload,
 };
 
-use super::http_date::{Exchange, Seen};
+use super::clients::Clients;
+use super::error::NO_PUT_IF_ABSENT;
+use super::transport::Exchange;
 use super::{Bucket, CreateOutcome, Fetched, GetOutcome, Listed, StoreError, StoreKind, key};
 use crate::types::Timestamp;
 
@@ -33,30 +35,11 @@ pub struct ObjectBucket {
     /// Repeats what is idempotent.
     retrying: Arc<dyn ObjectStore>,
     /// Lists by plain string prefix; absent in memory.
-    pages: Option<Pages>,
+    pages: Option<Arc<dyn PaginatedListStore>>,
     /// Put before every key, empty or ending in `/`.
     root: String,
     kind: StoreKind,
     url: String,
-}
-
-/// Page-wise listing by plain string prefix.
-#[derive(Clone)]
-pub(super) struct Pages {
-    /// The client.
-    pub(super) store: Arc<dyn PaginatedListStore>,
-    /// Whether it takes `start_after` and lists in byte order, so that a limit can be handed on.
-    pub(super) ordered: bool,
-}
-
-/// The two clients of one HTTP store.
-pub(super) struct Clients {
-    /// Never repeats a request.
-    pub(super) once: Arc<dyn ObjectStore>,
-    /// Repeats what is idempotent.
-    pub(super) retrying: Arc<dyn ObjectStore>,
-    /// Lists.
-    pub(super) pages: Pages,
 }
 
 impl ObjectBucket {
@@ -96,18 +79,14 @@ impl ObjectBucket {
         operation: &'static str,
         key: &str,
         range: Option<Range<u64>>,
-        head: bool,
     ) -> Result<GetOutcome, StoreError> {
         let path = self.path(operation, key)?;
-        let seen = Seen::default();
         let options = GetOptions {
             range: range.map(GetRange::Bounded),
-            head,
-            extensions: carrying(&seen),
             ..GetOptions::default()
         };
-        let outcome = match self.retrying.get_opts(&path, options).await {
-            Ok(_) if head => Ok(Bytes::new()),
+        let (reply, exchange) = Exchange::of(self.retrying.get_opts(&path, options)).await;
+        let outcome = match reply {
             Ok(reply) => match reply.bytes().await {
                 // It had begun to answer: whatever the client met while it asked for the rest, that was no refusal.
                 Err(error) if !matches!(error, ObjectError::NotFound { .. }) => {
@@ -117,7 +96,6 @@ impl ObjectBucket {
             },
             Err(error) => Err(error),
         };
-        let exchange = seen.exchange();
         let found = |bytes| {
             GetOutcome::Found(Fetched {
                 bytes,
@@ -129,8 +107,7 @@ impl ObjectBucket {
             Err(ObjectError::NotFound { .. }) => Ok(GetOutcome::Missing {
                 store_date: exchange.date,
             }),
-            // The range starts past the end.
-            Err(_) if exchange.status == Some(416) => Ok(found(Bytes::new())),
+            Err(_) if exchange.is_past_end => Ok(found(Bytes::new())),
             Err(error) => Err(self.failed(operation, key, &error, exchange)),
         }
     }
@@ -147,38 +124,37 @@ impl ObjectBucket {
         if refused(error, exchange) {
             StoreError::determinate(operation, key, reason)
         } else {
-            StoreError::indeterminate(operation, key, reason)
+            StoreError::Indeterminate {
+                operation,
+                key: key.to_owned(),
+                reason,
+                retry_after_ms: exchange.retry_after_ms,
+            }
         }
     }
 
     async fn list_pages(
         &self,
-        pages: &Pages,
+        pages: &dyn PaginatedListStore,
         prefix: &str,
         start_after: Option<&str>,
         limit: Option<usize>,
     ) -> Result<Vec<Listed>, StoreError> {
         let full = format!("{}{prefix}", self.root);
-        let offset = start_after
-            .filter(|_| pages.ordered)
-            .map(|after| format!("{}{after}", self.root));
+        let offset = start_after.map(|after| format!("{}{after}", self.root));
         let mut rows = Vec::new();
         let mut token = None;
         for _ in 0..LIST_PAGES_MAX {
             let wanted = limit.map(|limit| limit.saturating_sub(rows.len()).clamp(1, 1_000));
-            let seen = Seen::default();
             let options = PaginatedListOptions {
                 offset: offset.clone(),
-                max_keys: wanted.filter(|_| pages.ordered),
+                max_keys: wanted,
                 page_token: token,
-                extensions: carrying(&seen),
                 ..PaginatedListOptions::default()
             };
-            let page = pages
-                .store
-                .list_paginated((!full.is_empty()).then_some(full.as_str()), options)
-                .await
-                .map_err(|error| self.failed("list", prefix, &error, seen.exchange()))?;
+            let page = pages.list_paginated((!full.is_empty()).then_some(full.as_str()), options);
+            let (page, exchange) = Exchange::of(page).await;
+            let page = page.map_err(|error| self.failed("list", prefix, &error, exchange))?;
             rows.extend(
                 page.result
                     .objects
@@ -187,7 +163,7 @@ impl ObjectBucket {
                     .filter(|row| selected(&row.key, prefix, start_after)),
             );
             token = page.page_token;
-            let full_up = pages.ordered && limit.is_some_and(|limit| rows.len() >= limit);
+            let full_up = limit.is_some_and(|limit| rows.len() >= limit);
             if token.is_none() || full_up {
                 return Ok(rows);
             }
@@ -233,60 +209,51 @@ impl ObjectBucket {
 impl Bucket for ObjectBucket {
     async fn create(&self, key: &str, bytes: Bytes) -> Result<CreateOutcome, StoreError> {
         let path = self.path("create", key)?;
-        let seen = Seen::default();
-        let options = PutOptions {
-            mode: PutMode::Create,
-            extensions: carrying(&seen),
-            ..PutOptions::default()
-        };
-        let outcome = self
+        let put = self
             .once
-            .put_opts(&path, PutPayload::from_bytes(bytes), options)
-            .await;
-        let exchange = seen.exchange();
+            .put_opts(&path, PutPayload::from_bytes(bytes), PutMode::Create.into());
+        let (outcome, exchange) = Exchange::of(put).await;
         match outcome {
             Ok(_) => Ok(CreateOutcome::Created {
                 store_date: exchange.date,
             }),
             Err(ObjectError::AlreadyExists { .. }) => Ok(CreateOutcome::Exists),
-            Err(error) if certainly_not_created(self.kind, &error, exchange) => {
+            Err(_) if exchange.status == Some(501) => {
+                Err(StoreError::determinate("create", key, NO_PUT_IF_ABSENT))
+            }
+            Err(error) if !exchange.sent || refused(&error, exchange) => {
                 Err(StoreError::determinate("create", key, describe(&error)))
             }
-            Err(error) => Ok(CreateOutcome::Unknown(StoreError::indeterminate(
-                "create",
-                key,
-                describe(&error),
-            ))),
+            // Also 429, which some stores answer to the loser of a race.
+            Err(error) => Ok(CreateOutcome::Unknown(
+                self.failed("create", key, &error, exchange),
+            )),
         }
     }
 
     async fn put(&self, key: &str, bytes: Bytes) -> Result<(), StoreError> {
         let path = self.path("put", key)?;
-        let seen = Seen::default();
-        let options = PutOptions {
-            extensions: carrying(&seen),
-            ..PutOptions::default()
-        };
-        self.retrying
-            .put_opts(&path, PutPayload::from_bytes(bytes), options)
-            .await
-            .map(|_| ())
-            .map_err(|error| self.failed("put", key, &error, seen.exchange()))
+        let (outcome, exchange) =
+            Exchange::of(self.retrying.put(&path, PutPayload::from_bytes(bytes))).await;
+        outcome
+            .map(drop)
+            .map_err(|error| self.failed("put", key, &error, exchange))
     }
 
     async fn get(&self, key: &str) -> Result<GetOutcome, StoreError> {
-        self.fetch("get", key, None, false).await
+        self.fetch("get", key, None).await
     }
 
     async fn get_range(&self, key: &str, range: Range<u64>) -> Result<GetOutcome, StoreError> {
         if range.start >= range.end {
-            return self.fetch("get_range", key, None, true).await;
+            // Not by HEAD: its 404 has no error code.
+            return Ok(self.get_range(key, 0..1).await?.map_bytes(|_| Bytes::new()));
         }
         if self.kind != StoreKind::Memory {
-            return self.fetch("get_range", key, Some(range), false).await;
+            return self.fetch("get_range", key, Some(range)).await;
         }
         // Memory refuses a range past the end without telling why; slicing costs nothing there.
-        let whole = self.fetch("get_range", key, None, false).await?;
+        let whole = self.fetch("get_range", key, None).await?;
         Ok(whole.map_bytes(|bytes| {
             let n_bytes = bytes.len() as u64;
             let start = range.start.min(n_bytes) as usize;
@@ -306,7 +273,10 @@ impl Bucket for ObjectBucket {
             return Ok(Vec::new());
         }
         let mut rows = match &self.pages {
-            Some(pages) => self.list_pages(pages, prefix, start_after, limit).await?,
+            Some(pages) => {
+                self.list_pages(&**pages, prefix, start_after, limit)
+                    .await?
+            }
             None => self.list_stream(prefix, start_after).await?,
         };
         // No store is trusted to sort.
@@ -317,9 +287,10 @@ impl Bucket for ObjectBucket {
 
     async fn delete(&self, key: &str) -> Result<(), StoreError> {
         let path = self.path("delete", key)?;
-        match self.retrying.delete(&path).await {
+        let (outcome, exchange) = Exchange::of(self.retrying.delete(&path)).await;
+        match outcome {
             Ok(()) | Err(ObjectError::NotFound { .. }) => Ok(()),
-            Err(error) => Err(self.failed("delete", key, &error, Exchange::default())),
+            Err(error) => Err(self.failed("delete", key, &error, exchange)),
         }
     }
 
@@ -341,19 +312,8 @@ impl fmt::Debug for ObjectBucket {
     }
 }
 
-/// Whether a failed create certainly left nothing behind, now and later.
-fn certainly_not_created(kind: StoreKind, error: &ObjectError, exchange: Exchange) -> bool {
-    if kind == StoreKind::Memory || !exchange.sent || exchange.never_connected {
-        return true;
-    }
-    refused(error, exchange) || exchange.status == Some(429)
-}
-
 /// Whether the store understood and refused, so that asking again would be refused again.
 fn refused(error: &ObjectError, exchange: Exchange) -> bool {
-    let by_status = exchange
-        .status
-        .is_some_and(|status| (300..500).contains(&status) && !matches!(status, 408 | 429));
     let by_kind = matches!(
         error,
         ObjectError::PermissionDenied { .. }
@@ -363,18 +323,12 @@ fn refused(error: &ObjectError, exchange: Exchange) -> bool {
             | ObjectError::InvalidPath { .. }
             | ObjectError::UnknownConfigurationKey { .. }
     );
-    by_status || by_kind
+    exchange.is_refusal || by_kind
 }
 
 /// Filters again what the store was asked to filter: not every store does.
 fn selected(key: &str, prefix: &str, start_after: Option<&str>) -> bool {
     key.starts_with(prefix) && start_after.is_none_or(|after| key > after)
-}
-
-fn carrying(seen: &Seen) -> Extensions {
-    let mut extensions = Extensions::new();
-    extensions.insert(seen.clone());
-    extensions
 }
 
 /// The error's text on one line, bounded: stores answer with whole XML pages. Its innermost cause is added

@@ -1,104 +1,62 @@
 //! From a URL to a bucket.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use object_store::aws::AmazonS3Builder;
-use object_store::azure::MicrosoftAzureBuilder;
-use object_store::gcp::GoogleCloudStorageBuilder;
-use object_store::list::PaginatedListStore;
-use object_store::{BackoffConfig, ClientOptions, ObjectStore, RetryConfig};
-
-use super::http_date::WatchingConnector;
+use super::clients::Clients;
 use super::local::{LocalBucket, Swept};
-use super::object::{Clients, ObjectBucket, Pages};
+use super::object::ObjectBucket;
+pub use super::options::StoreOptions;
+use super::provider::{ClientConfig, Provider};
 use super::{Bucket, key};
 use crate::error::{Error, ErrorKind, Result};
 
-/// Settings of a store. What is `None` comes from the usual environment of the provider
-/// (`AWS_*`, `GOOGLE_*`, `AZURE_*`), then from its defaults.
-#[derive(Clone)]
-pub struct StoreOptions {
-    /// Where an S3-compatible or Azure-compatible server answers, such as `http://127.0.0.1:9000`.
-    pub endpoint: Option<String>,
-    /// S3 region.
-    pub region: Option<String>,
-    /// S3 access key id; for Azure the account name.
-    pub access_key_id: Option<String>,
-    /// S3 secret access key; for Azure the account key.
-    pub secret_access_key: Option<String>,
-    /// Whether plain HTTP is allowed.
-    pub allow_http: bool,
-    /// How long one attempt may take, milliseconds.
-    pub request_timeout_ms: u64,
-    /// How long making a connection may take, milliseconds.
-    pub connect_timeout_ms: u64,
-    /// How often the client itself repeats an idempotent request; creates are never repeated.
-    pub retries_max: usize,
-}
-
-impl Default for StoreOptions {
-    fn default() -> Self {
-        Self {
-            endpoint: None,
-            region: None,
-            access_key_id: None,
-            secret_access_key: None,
-            allow_http: false,
-            request_timeout_ms: 30_000,
-            connect_timeout_ms: 5_000,
-            retries_max: 2,
-        }
-    }
-}
-
-impl std::fmt::Debug for StoreOptions {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let given = |secret: &Option<String>| secret.as_ref().map(|_| "(hidden)");
-        f.debug_struct("StoreOptions")
-            .field("endpoint", &self.endpoint)
-            .field("region", &self.region)
-            .field("access_key_id", &given(&self.access_key_id))
-            .field("secret_access_key", &given(&self.secret_access_key))
-            .field("allow_http", &self.allow_http)
-            .field("request_timeout_ms", &self.request_timeout_ms)
-            .field("connect_timeout_ms", &self.connect_timeout_ms)
-            .field("retries_max", &self.retries_max)
-            .finish()
-    }
-}
-
 /// Opens the bucket a URL names: `file:///abs/dir`, a plain path, `memory://`, `s3://bucket/prefix`,
-/// `gs://bucket/prefix` or `az://container/prefix`. A missing local directory is made. Nothing is
-/// asked over the network yet.
+/// `gs://bucket/prefix` or `az://container/prefix`. A missing local directory is made. Credentials
+/// are fetched; the store itself is not asked yet.
 ///
 /// Errors: `InvalidRequest` (`invalid_store_url`) for a URL or settings that make no sense,
-/// `Unavailable` for a directory that cannot be used.
+/// `Unavailable` for a directory that cannot be used, and without credentials.
 pub async fn open(url: &str, options: &StoreOptions) -> Result<Arc<dyn Bucket>> {
     if let Some(path) = local_path(url)? {
         return Ok(Arc::new(LocalBucket::open(path).await?));
     }
     let (scheme, rest) = url.split_once("://").unwrap_or((url, ""));
-    match scheme {
-        "memory" => Ok(Arc::new(ObjectBucket::memory())),
-        "s3" => {
-            let place = Place::parse(scheme, rest)?;
-            let clients = s3(&place, options).map_err(bad_settings)?;
-            Ok(place.bucket(clients))
-        }
-        "gs" => {
-            let place = Place::parse(scheme, rest)?;
-            let clients = gs(&place, options).map_err(bad_settings)?;
-            Ok(place.bucket(clients))
-        }
-        "az" => {
-            let place = Place::parse(scheme, rest)?;
-            let clients = az(&place, options).map_err(bad_settings)?;
-            Ok(place.bucket(clients))
-        }
-        other => Err(bad_url(format!(
-            "unknown store scheme `{other}`: expected file, memory, s3, gs or az, or a path"
-        ))),
+    if scheme == "memory" {
+        return Ok(Arc::new(ObjectBucket::memory()));
+    }
+    let provider = Provider::of_scheme(scheme).ok_or_else(|| {
+        bad_url(format!(
+            "unknown store scheme `{scheme}`: expected file, memory, s3, gs or az, or a path"
+        ))
+    })?;
+    let place = Place::parse(scheme, rest)?;
+    if provider == Provider::S3 && place.name.ends_with("--x-s3") {
+        return Err(bad_url(format!(
+            "`{}` is a directory bucket of S3 Express One Zone, which cannot list keys in order: use a general purpose bucket",
+            place.name
+        )));
+    }
+    let config = ClientConfig::new(provider, &place.name, options);
+    let endpoint = config.endpoint().ok_or_else(|| {
+        bad_url("the store's endpoint is no URL: expected `https://HOST` in `storage.endpoint`")
+    })?;
+    if endpoint.starts_with("http://") && !options.allow_http {
+        return Err(bad_url(format!(
+            "endpoint {endpoint} is not encrypted: use https, or set `storage.allow_http = true`"
+        )));
+    }
+    provide_tls();
+    Ok(place.bucket(Clients::connect(&config, options).await?))
+}
+
+/// The location of a bucket that was opened with `options`: its URL, and its endpoint where it has one. Has no secrets.
+pub fn location(url: &str, options: &StoreOptions) -> String {
+    let provider = url
+        .split_once("://")
+        .and_then(|(scheme, _)| Provider::of_scheme(scheme));
+    match provider.and_then(|provider| ClientConfig::new(provider, "", options).endpoint()) {
+        Some(endpoint) => format!("{url} at {endpoint}"),
+        None => url.to_owned(),
     }
 }
 
@@ -151,20 +109,15 @@ fn file_path(rest: &str) -> Result<String> {
 }
 
 /// A bucket and the prefix in it.
-struct Place {
-    scheme: &'static str,
+struct Place<'a> {
+    scheme: &'a str,
     name: String,
     /// Empty or ending in `/`.
     root: String,
 }
 
-impl Place {
-    fn parse(scheme: &str, rest: &str) -> Result<Self> {
-        let scheme = match scheme {
-            "s3" => "s3",
-            "gs" => "gs",
-            _ => "az",
-        };
+impl<'a> Place<'a> {
+    fn parse(scheme: &'a str, rest: &str) -> Result<Self> {
         let (name, prefix) = rest.split_once('/').unwrap_or((rest, ""));
         let legal = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
         // An `@`, `:` or `?` here is a mistyped credential: it is refused and not repeated.
@@ -205,107 +158,6 @@ impl Place {
     }
 }
 
-fn s3(place: &Place, options: &StoreOptions) -> object_store::Result<Clients> {
-    let build = |retries_max| {
-        let mut builder = AmazonS3Builder::from_env()
-            .with_bucket_name(&place.name)
-            .with_client_options(client_options(options))
-            .with_retry(retry_config(retries_max))
-            // One key a request: the bulk call is missing in some stores.
-            .with_disable_bulk_delete(true)
-            .with_http_connector(WatchingConnector);
-        if let Some(endpoint) = &options.endpoint {
-            builder = builder.with_endpoint(endpoint);
-        }
-        if let Some(region) = &options.region {
-            builder = builder.with_region(region);
-        }
-        if let Some(id) = &options.access_key_id {
-            builder = builder.with_access_key_id(id);
-        }
-        if let Some(secret) = &options.secret_access_key {
-            builder = builder.with_secret_access_key(secret);
-        }
-        builder.build()
-    };
-    // Directory buckets neither sort nor take a start.
-    let ordered = !place.name.ends_with("--x-s3");
-    clients(options, ordered, build)
-}
-
-fn gs(place: &Place, options: &StoreOptions) -> object_store::Result<Clients> {
-    let build = |retries_max| {
-        let mut builder = GoogleCloudStorageBuilder::from_env()
-            .with_bucket_name(&place.name)
-            .with_client_options(client_options(options))
-            .with_retry(retry_config(retries_max))
-            .with_http_connector(WatchingConnector);
-        if let Some(endpoint) = &options.endpoint {
-            builder = builder.with_base_url(endpoint);
-        }
-        builder.build()
-    };
-    clients(options, true, build)
-}
-
-fn az(place: &Place, options: &StoreOptions) -> object_store::Result<Clients> {
-    let build = |retries_max| {
-        let mut builder = MicrosoftAzureBuilder::from_env()
-            .with_container_name(&place.name)
-            .with_client_options(client_options(options))
-            .with_retry(retry_config(retries_max))
-            .with_http_connector(WatchingConnector);
-        if let Some(endpoint) = &options.endpoint {
-            builder = builder.with_endpoint(endpoint.clone());
-        }
-        if let Some(account) = &options.access_key_id {
-            builder = builder.with_account(account);
-        }
-        if let Some(secret) = &options.secret_access_key {
-            builder = builder.with_access_key(secret);
-        }
-        builder.build()
-    };
-    clients(options, true, build)
-}
-
-/// The two clients of a store, as `build` makes them for so many retries.
-fn clients<S: ObjectStore + PaginatedListStore>(
-    options: &StoreOptions,
-    ordered: bool,
-    build: impl Fn(usize) -> object_store::Result<S>,
-) -> object_store::Result<Clients> {
-    provide_tls();
-    let retrying = Arc::new(build(options.retries_max)?);
-    Ok(Clients {
-        once: Arc::new(build(0)?),
-        pages: Pages {
-            store: retrying.clone(),
-            ordered,
-        },
-        retrying,
-    })
-}
-
-fn client_options(options: &StoreOptions) -> ClientOptions {
-    ClientOptions::new()
-        .with_allow_http(options.allow_http)
-        .with_timeout(Duration::from_millis(options.request_timeout_ms))
-        .with_connect_timeout(Duration::from_millis(options.connect_timeout_ms))
-}
-
-fn retry_config(retries_max: usize) -> RetryConfig {
-    RetryConfig {
-        backoff: BackoffConfig {
-            init_backoff: Duration::from_millis(50),
-            max_backoff: Duration::from_secs(1),
-            base: 2.0,
-        },
-        max_retries: retries_max,
-        retry_timeout: Duration::from_secs(30),
-    }
-}
-
 /// Chooses ring for TLS; whoever chose before keeps their choice.
 pub fn provide_tls() {
     static ONCE: std::sync::Once = std::sync::Once::new();
@@ -317,15 +169,4 @@ pub fn provide_tls() {
 
 fn bad_url(message: impl Into<String>) -> Error {
     Error::new(ErrorKind::InvalidRequest, "invalid_store_url", message)
-}
-
-/// Builder errors name settings, but some repeat a value: only the kind of the trouble is told.
-fn bad_settings(error: object_store::Error) -> Error {
-    let store = match &error {
-        object_store::Error::Generic { store, .. } => store,
-        _ => "store",
-    };
-    bad_url(format!(
-        "{store} settings are incomplete or contradict each other: check endpoint, region, credentials and whether plain http is allowed"
-    ))
 }

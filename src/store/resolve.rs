@@ -2,9 +2,8 @@
 
 use bytes::Bytes;
 
-use super::{Bucket, CreateOutcome, GetOutcome, StoreError, StoreKind};
+use super::{Attempts, Bucket, CreateOutcome, GetOutcome, StoreError};
 use crate::error::{Error, Result};
-use crate::runtime::clock::sleep_ms;
 
 /// How often an unclear create is tried again before its outcome is declared unknown.
 const TRIES_MAX: u32 = 5;
@@ -27,7 +26,12 @@ pub enum Resolved {
 /// Errors: `Unavailable` where certainly nothing was written, else `OutcomeUnknown`.
 pub async fn create_once(bucket: &dyn Bucket, key: &str, bytes: Bytes) -> Result<Resolved> {
     let mut doubt: Option<StoreError> = None;
+    let mut attempts = Attempts::default();
     for attempt in 0..TRIES_MAX {
+        let retry_after_ms = doubt.as_ref().and_then(StoreError::retry_after_ms);
+        if attempt > 0 && !bucket.back_off(&mut attempts, retry_after_ms).await {
+            break;
+        }
         match bucket.create(key, bytes.clone()).await {
             Ok(CreateOutcome::Created { .. }) => return Ok(Resolved::Ours),
             Ok(CreateOutcome::Exists) => {}
@@ -44,7 +48,7 @@ pub async fn create_once(bucket: &dyn Bucket, key: &str, bytes: Bytes) -> Result
             Ok(GetOutcome::Found(found)) if found.bytes == bytes => return Ok(Resolved::Ours),
             Ok(GetOutcome::Found(found)) => return Ok(Resolved::Other(found.bytes)),
             // Not there: nothing was written, or not yet. The next create decides.
-            Ok(GetOutcome::Missing { .. }) => pause(bucket.kind(), attempt).await,
+            Ok(GetOutcome::Missing { .. }) => tokio::task::yield_now().await,
             Err(error) => return Err(outcome_unknown(key, error)),
         }
     }
@@ -52,14 +56,6 @@ pub async fn create_once(bucket: &dyn Bucket, key: &str, bytes: Bytes) -> Result
         StoreError::indeterminate("create", key, "it exists by one answer and not by the next")
     });
     Err(outcome_unknown(key, last))
-}
-
-/// Gives a store over HTTP a moment; the others have decided when they answer.
-async fn pause(kind: StoreKind, attempt: u32) {
-    match kind {
-        StoreKind::Http => sleep_ms(50 << attempt).await,
-        StoreKind::Memory | StoreKind::Local => tokio::task::yield_now().await,
-    }
 }
 
 fn outcome_unknown(key: &str, cause: StoreError) -> Error {

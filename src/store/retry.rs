@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use async_trait::async_trait;
 use bytes::Bytes;
 
-use super::{Bucket, CreateOutcome, GetOutcome, Listed, StoreError, StoreKind};
+use super::{Attempts, Bucket, CreateOutcome, GetOutcome, Listed, StoreError, StoreKind};
 use crate::runtime::clock::sleep_ms;
 use crate::types::{Clock, Entropy};
 
@@ -108,6 +108,11 @@ impl Retrying {
         }
     }
 
+    fn wait_ms(&self, n_failed: u32, retry_after_ms: Option<u64>) -> u64 {
+        let jitter_ms = self.policy.backoff_ms(n_failed, self.entropy.next_u128());
+        jitter_ms.saturating_add(retry_after_ms.unwrap_or(0))
+    }
+
     async fn repeat<T, F>(&self, attempt: impl Fn() -> F + Send + Sync) -> Result<T, StoreError>
     where
         T: Send,
@@ -124,7 +129,7 @@ impl Retrying {
                 }
             };
             n_failed += 1;
-            let wait_ms = self.policy.backoff_ms(n_failed, self.entropy.next_u128());
+            let wait_ms = self.wait_ms(n_failed, error.retry_after_ms());
             let spent_ms = self.clock.monotonic_ms().saturating_sub(started);
             let in_time = spent_ms.saturating_add(wait_ms) <= self.policy.total_ms_max;
             if n_failed >= self.policy.tries_max || !in_time || !self.credit.spend() {
@@ -172,6 +177,21 @@ impl Bucket for Retrying {
 
     async fn let_go(&self, key: &str) {
         self.inner.let_go(key).await;
+    }
+
+    async fn back_off(&self, attempts: &mut Attempts, retry_after_ms: Option<u64>) -> bool {
+        attempts.n_failed += 1;
+        let wait_ms = self.wait_ms(attempts.n_failed, retry_after_ms);
+        attempts.waited_ms = attempts.waited_ms.saturating_add(wait_ms);
+        let is_in_budget = attempts.waited_ms <= self.policy.total_ms_max;
+        if is_in_budget {
+            sleep_ms(wait_ms).await;
+        }
+        is_in_budget
+    }
+
+    fn may_ignore_case(&self) -> bool {
+        self.inner.may_ignore_case()
     }
 
     fn kind(&self) -> StoreKind {

@@ -1,28 +1,34 @@
 //! Every metric of a node: one struct per subsystem, units in the names, registered once.
 //!
-//! Labels have few values, all of them ours: a namespace, a key or a path of a caller is never one.
+//! Labels have few values, all of them ours: a key or a path of a caller is never one, and a namespace only in `usage.rs`.
 
 mod cache;
 mod compaction;
 mod gc;
 mod query;
+mod trace;
+pub mod usage;
+mod write;
 
 use prometheus::core::Collector;
 use prometheus::{
-    Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, Opts, Registry,
-    TextEncoder,
+    Gauge, Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, Opts,
+    Registry, TextEncoder,
 };
 
 pub use cache::{CacheMetrics, DiskRead};
 pub use compaction::CompactionMetrics;
 pub use gc::GcMetrics;
 pub use query::QueryMetrics;
+pub use trace::TraceMetrics;
+pub use write::WriteMetrics;
 
 use crate::error::{Error, Result};
 
 /// From a memory hit to a cold query over a slow store, seconds.
-const SECONDS_BUCKETS: [f64; 15] = [
-    0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0, 20.0, 60.0,
+const SECONDS_BUCKETS: [f64; 18] = [
+    0.0001, 0.0002, 0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0,
+    10.0, 20.0, 60.0,
 ];
 
 /// Requests of one commit group: powers of two.
@@ -37,6 +43,10 @@ pub struct Metrics {
     pub http: HttpMetrics,
     /// The commit log.
     pub wal: WalMetrics,
+    /// Writes.
+    pub write: WriteMetrics,
+    /// The export of spans.
+    pub trace: TraceMetrics,
     /// Queries.
     pub query: QueryMetrics,
     /// Open namespaces and their tails.
@@ -66,6 +76,8 @@ impl Metrics {
         Ok(Self {
             http: HttpMetrics::new(&mut registrar)?,
             wal: WalMetrics::new(&mut registrar)?,
+            write: WriteMetrics::new(&mut registrar)?,
+            trace: TraceMetrics::new(&mut registrar)?,
             query: QueryMetrics::new(&mut registrar)?,
             namespace: NamespaceMetrics::new(&mut registrar)?,
             cache: CacheMetrics::new(&mut registrar)?,
@@ -86,13 +98,8 @@ impl Metrics {
 
     /// Renders all metrics in the Prometheus text format.
     pub fn render(&self) -> String {
-        let families = self.registrar.registry.gather();
-        TextEncoder::new()
-            .encode_to_string(&families)
-            .unwrap_or_else(|error| {
-                tracing::error!(error = %error, "metrics cannot be rendered");
-                String::new()
-            })
+        self.cache.update_hit_ratio();
+        self.registrar.render()
     }
 
     /// The names of all metrics of Elacsym's own, also of those that have no value yet.
@@ -105,6 +112,7 @@ impl Metrics {
 #[derive(Debug)]
 pub struct HttpMetrics {
     requests: IntCounterVec,
+    errors: IntCounterVec,
     seconds: HistogramVec,
     /// Requests that have begun and not ended.
     pub inflight_requests: IntGauge,
@@ -118,6 +126,11 @@ impl HttpMetrics {
                 "Requests answered, by route pattern, method and status code.",
                 &["route", "method", "status"],
             )?,
+            errors: registrar.counters(
+                "elacsym_errors_total",
+                "Requests answered with an error, by route pattern and type of error.",
+                &["route", "type"],
+            )?,
             seconds: registrar.histograms(
                 "elacsym_http_request_seconds",
                 "Time from the head of a request until its answer was ready, by route pattern.",
@@ -128,6 +141,11 @@ impl HttpMetrics {
                 "Requests that have begun and not ended.",
             )?,
         })
+    }
+
+    /// Counts an error by the `type` that its answer has.
+    pub fn count_error(&self, route: &'static str, code: &'static str) {
+        self.errors.with_label_values(&[route, code]).inc();
     }
 
     /// Records one answered request. `route` is the router's pattern, never the path as sent; `method` is
@@ -142,7 +160,7 @@ impl HttpMetrics {
 }
 
 /// A method is the caller's own text: unknown ones share one label value.
-fn known_method(method: &str) -> &'static str {
+pub fn known_method(method: &str) -> &'static str {
     const METHODS: [&str; 7] = ["GET", "POST", "PUT", "PATCH", "DELETE", "HEAD", "OPTIONS"];
     let known = METHODS.into_iter().find(|known| *known == method);
     known.unwrap_or("other")
@@ -178,6 +196,8 @@ pub struct WalMetrics {
     appends: IntCounterVec,
     append_seconds: Histogram,
     group_requests: Histogram,
+    /// Time from a commit on another node until this one applied it.
+    pub replication_lag_seconds: Histogram,
     /// Slots that another node took first.
     pub lost_slots_total: IntCounter,
     /// Anchor checks of commits and of reads that did not hold: the namespace was opened again.
@@ -211,7 +231,8 @@ impl WalMetrics {
                 "Write requests that share one commit.",
                 &GROUP_BUCKETS,
             )?,
-            lost_slots_total: registrar.counter(
+replication_lag_seconds: registrar.histogram("elacsym_replication_lag_seconds", "Time from a commit on another server until this one applied it.", &SECONDS_BUCKETS)?,
+lost_slots_total: registrar.counter(
                 "elacsym_wal_lost_slots_total",
                 "Slots that another node took first.",
             )?,
@@ -412,6 +433,16 @@ struct Registrar {
 }
 
 impl Registrar {
+    fn render(&self) -> String {
+        let families = self.registry.gather();
+        TextEncoder::new()
+            .encode_to_string(&families)
+            .unwrap_or_else(|error| {
+                tracing::error!(error = %error, "metrics cannot be rendered");
+                String::new()
+            })
+    }
+
     fn counter(&mut self, name: &'static str, help: &str) -> Result<IntCounter> {
         self.register(name, IntCounter::new(name, help))
     }
@@ -427,6 +458,10 @@ impl Registrar {
 
     fn gauge(&mut self, name: &'static str, help: &str) -> Result<IntGauge> {
         self.register(name, IntGauge::new(name, help))
+    }
+
+    fn float_gauge(&mut self, name: &'static str, help: &str) -> Result<Gauge> {
+        self.register(name, Gauge::new(name, help))
     }
 
     fn histogram(&mut self, name: &'static str, help: &str, buckets: &[f64]) -> Result<Histogram> {

@@ -19,6 +19,8 @@ fn record_everything(metrics: &Metrics) {
     metrics
         .http
         .observe("/v2/namespaces/{namespace}", "POST", 200, 0.003);
+    metrics.http.count_error("/", "internal");
+    metrics.compaction.count("asked", true);
     metrics.wal.observe_append(AppendOutcome::Committed, 0.1, 3);
     metrics.query.observe("vector", 0.02, 1_000);
 }
@@ -108,7 +110,19 @@ fn method_made_up_by_caller_is_other() {
 fn no_label_is_a_namespace() {
     let metrics = metrics();
     record_everything(&metrics);
-    let allowed = ["route", "method", "status", "outcome", "kind", "le"];
+    let allowed = [
+        "route",
+        "method",
+        "status",
+        "outcome",
+        "kind",
+        "le",
+        "type",
+        "tier",
+        "operation",
+        "result",
+        "trigger",
+    ];
     for line in metrics
         .render()
         .lines()

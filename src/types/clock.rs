@@ -25,6 +25,14 @@ pub trait Clock: Send + Sync + std::fmt::Debug {
     fn now(&self) -> Timestamp;
     /// Milliseconds that never run backwards, from an arbitrary start.
     fn monotonic_ms(&self) -> u64;
+    /// The same in microseconds, for metrics.
+    fn monotonic_us(&self) -> u64 {
+        self.monotonic_ms().saturating_mul(1_000)
+    }
+    /// Seconds since a reading of [`Self::monotonic_us`].
+    fn seconds_since(&self, began_us: u64) -> f64 {
+        self.monotonic_us().saturating_sub(began_us) as f64 / 1e6
+    }
 }
 
 /// Where nonces, uuids and jitter come from.

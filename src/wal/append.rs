@@ -5,7 +5,7 @@ use crate::error::{Error, Result};
 use crate::format::{path, wal as codec};
 use crate::lsm::{Anchor, Append, AppendEvent, AppendStep, Link, SlotHeader, State};
 use crate::runtime::{FailPoint, failpoint};
-use crate::store::{CreateOutcome, GetOutcome, StoreError};
+use crate::store::{Attempts, CreateOutcome, GetOutcome, StoreError};
 use crate::types::Nonce;
 
 /// How an append ended, where it is known.
@@ -42,12 +42,21 @@ impl Wal {
             link: self.link_after(state),
         };
         let mut creates = 0_u32;
+        let (mut attempts, mut retry_after_ms) = (Attempts::default(), None);
         let mut last_failure: Option<String> = None;
         // The store's clock when it said `Created`; a slot found by reading may be long behind the newest.
         let mut created_date = None;
         loop {
             let event = match step {
                 AppendStep::Create { slot, nonce } => {
+                    if creates > 0
+                        && !self
+                            .bucket
+                            .back_off(&mut attempts, retry_after_ms.take())
+                            .await
+                    {
+                        return Err(self.unknown(&facts, last_failure));
+                    }
                     facts.nonce = nonce;
                     creates += 1;
                     let key = path::slot(self.id, slot);
@@ -60,6 +69,7 @@ impl Wal {
                         }
                         Ok(CreateOutcome::Exists) => AppendEvent::Exists,
                         Ok(CreateOutcome::Unknown(error)) => {
+                            retry_after_ms = error.retry_after_ms();
                             last_failure = Some(error.to_string());
                             AppendEvent::Unknown
                         }

@@ -31,6 +31,8 @@ mod places;
 mod recall;
 mod referee;
 mod relevance;
+#[path = "../s3/store.rs"]
+mod store;
 mod text;
 mod words;
 

@@ -180,6 +180,7 @@ impl Journal {
             assert_eq!(answer.status, 200, "{body}: {}", answer.body);
             answer.body["seq"].as_u64().expect("a seq")
         };
+        self.unanswered = None;
         let first = send();
         change.apply(&mut self.acknowledged);
         let mut newer = Change {

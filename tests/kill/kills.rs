@@ -308,7 +308,7 @@ fn kill_of_one_of_two_servers_loses_no_acknowledged_write() {
     );
 }
 
-struct StopOnDrop<'a>(&'a AtomicBool);
+pub(crate) struct StopOnDrop<'a>(pub(crate) &'a AtomicBool);
 
 impl Drop for StopOnDrop<'_> {
     fn drop(&mut self) {

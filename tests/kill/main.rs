@@ -5,6 +5,7 @@
 //! Failpoints exist where debug assertions do, in the server as in these tests.
 
 mod beside;
+mod bucket;
 mod cache;
 mod client;
 mod demo;
@@ -16,5 +17,7 @@ mod kills;
 mod left;
 mod random;
 mod server;
+#[path = "../s3/store.rs"]
+mod store;
 mod together;
 mod unwritable;

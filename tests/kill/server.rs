@@ -31,9 +31,19 @@ pub(crate) fn sleep(duration: Duration) {
 
 /// Runs a command to its end: its status, and what it printed.
 pub(crate) fn run(directory: &Path, arguments: &[&str]) -> (ExitStatus, String) {
+    run_with(directory, &[], arguments)
+}
+
+/// As `run`, with an environment.
+pub(crate) fn run_with(
+    directory: &Path,
+    environment: &[(&str, &str)],
+    arguments: &[&str],
+) -> (ExitStatus, String) {
     let ended = Command::new(BINARY)
         .args(arguments)
         .env_clear()
+        .envs(environment.iter().copied())
         .current_dir(directory)
         .stdin(Stdio::null())
         .output()
@@ -88,7 +98,7 @@ impl Process {
         Self::spawn(wrapper, directory, &[], &["--storage-url", &url])
     }
 
-    fn spawn(
+    pub(crate) fn spawn(
         wrapper: &[&str],
         directory: &Path,
         environment: &[(&str, &str)],
@@ -223,14 +233,18 @@ impl Server {
         self.process.kill();
     }
 
-    /// SIGTERM, and waits until it is gone.
-    pub(crate) fn terminate(mut self) -> ExitStatus {
+    pub(crate) fn signal(&self, signal: &str) {
         let sent = Command::new("kill")
-            .arg("-TERM")
+            .arg(signal)
             .arg(self.process.child.id().to_string())
             .status()
             .expect("kill(1)");
-        assert!(sent.success(), "kill -TERM: {sent}");
+        assert!(sent.success(), "kill {signal}: {sent}");
+    }
+
+    /// SIGTERM, and waits until it is gone.
+    pub(crate) fn terminate(mut self) -> ExitStatus {
+        self.signal("-TERM");
         let ended = self.process.wait_for_end();
         if !ended.success() {
             eprintln!("{ended}\n{}", self.process.stderr());

@@ -17,6 +17,7 @@ use crate::namespace::handle::{Log, Namespace, View};
 use crate::namespace::read::of_segment;
 use crate::namespace::write::Tried;
 use crate::runtime::FailPoint;
+use crate::telemetry::Span;
 use crate::types::document::WriteOutcome;
 
 impl Namespace {
@@ -68,7 +69,10 @@ impl Namespace {
         self.put_manifest(&state).await;
         self.clean_log().await;
         self.consider_collection();
-        Ok(run.outcome(state.seq))
+        self.segment_spans.push(claim.0, &Span::current());
+        let outcome = run.outcome(state.seq);
+        self.shared.metrics.write.count_rows(&outcome);
+        Ok(outcome)
     }
 
     /// Uploads a run under the claim that made `view`, and commits it; returns the state after that.

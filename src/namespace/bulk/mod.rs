@@ -17,6 +17,7 @@ use super::{Engine, IdempotencyKey};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::segment::SegmentDraft;
 use crate::runtime::clock::{sleep_ms, within_ms};
+use crate::telemetry::Span;
 use crate::types::NamespaceName;
 use crate::types::document::{WriteBatch, WriteOutcome};
 
@@ -208,10 +209,13 @@ impl BulkLoad {
         let draft = async { engine.find(&name).await?.draft(&run).await }.await;
         self.wait().await?;
         let (sender, receiver) = oneshot::channel();
-        self.engine.shared.tasks.spawn(async move {
-            // The client may have gone.
-            let _ = sender.send(write_run(&engine, &name, run, draft).await);
-        });
+        self.engine
+            .shared
+            .tasks
+            .spawn(Span::child("bulk.run").scope(async move {
+                // The client may have gone.
+                let _ = sender.send(write_run(&engine, &name, run, draft).await);
+            }));
         self.writing = Some(receiver);
         Ok(())
     }

@@ -29,6 +29,7 @@ use crate::lsm::entry::ClaimKind;
 use crate::lsm::pick::{self, Reason};
 use crate::lsm::state::Life;
 use crate::lsm::{Policy, SegmentId, State};
+use crate::telemetry::Span;
 
 /// How long segments that somebody else has claimed are left to him before the next look, at least, milliseconds.
 const LOOK_AGAIN_MS: u64 = 1_000;
@@ -297,9 +298,22 @@ impl Namespace {
             Claimed::Nothing => return Ok(Merged::Nothing),
             Claimed::Busy => return Ok(Merged::Busy),
         };
-        let removed = match self.merge_under(claim, &view, &job).await {
+        let links = self
+            .segment_spans
+            .select(|seq| job.inputs.iter().any(|input| input.claim.0 == seq));
+        let span = Span::job("merge", links);
+        span.text("db.namespace", &self.name)
+            .number("elacsym.segments", job.inputs.len());
+        self.segment_spans.push(claim.0, &span);
+        let merged = span.scope(self.merge_under(claim, &view, &job)).await;
+        self.shared
+            .metrics
+            .compaction
+            .count(job.reason.name(), merged.is_ok());
+        let removed = match merged {
             Ok(removed) => removed,
             Err(error) => {
+                span.fail(error.code());
                 self.note_unreadable(&error, &view);
                 self.consider_repair(&error);
                 self.abort(ClaimKind::Compact, claim).await;

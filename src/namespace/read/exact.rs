@@ -24,7 +24,7 @@ const AHEAD_ROWS: usize = 4;
 
 /// Compares all rows of a segment that match.
 pub(super) async fn compare_part(part: &Part, wanted: Wanted<'_>) -> Result<Scanned> {
-    let best = compare_all(part, wanted).await;
+    let best = part.span().scope(compare_all(part, wanted)).await;
     Ok(Scanned::Nearest {
         number: part.number,
         best: best

@@ -4,6 +4,7 @@
 //! joined behind the answers: then a search looks into the clusters of one index, a fraction of what it looks at in each segment.
 
 use std::cell::LazyCell;
+use std::pin::pin;
 use std::sync::{Arc, Weak};
 
 use futures::future;
@@ -17,6 +18,7 @@ use crate::error::Result;
 use crate::runtime::ComputePool;
 use crate::segment::SegmentReader;
 use crate::store::cache::BlockCache;
+use crate::telemetry::Span;
 use crate::types::AttrId;
 use crate::vector::ivf::{Candidate, Joint, Matching, Place, Search, SlotFilter};
 
@@ -185,6 +187,8 @@ impl Joined {
         let Some((_, first)) = self.segments.first() else {
             return Ok(Vec::new());
         };
+        let span = Span::child("search.clusters");
+        span.number("elacsym.segments", self.segments.len());
         let missed = self.segments.iter();
         let missed = missed.map(|(_, one)| one.part.missed(wanted.attribute));
         let missed = missed.fold(1.0, f64::min);
@@ -226,7 +230,7 @@ impl Joined {
             .await?;
         reader.count_codes(n_bytes as u64);
         let segments: Vec<Indexed> = segments.into_iter().map(|(_, one)| one).collect();
-        rerank(&segments, found, wanted).await
+        span.scope(pin!(rerank(&segments, found, wanted))).await
     }
 
     /// Chooses a way to the `wanted` nearest rows. Notes a filter that comes so often that an index of its rows pays.

@@ -55,6 +55,7 @@ use crate::query::cursor::Cursor;
 use crate::query::reply::{Answers, Coverage, Found};
 use crate::query::request::{Consistency, Questions};
 use crate::store::StoreKind;
+use crate::telemetry::Span;
 
 pub(in crate::namespace) use floor::RecallFloor;
 #[cfg(test)]
@@ -208,10 +209,12 @@ impl Namespace {
             return Ok(Answer::Dropped);
         }
         let began_ms = self.shared.clock.monotonic_ms();
+        let planning = Span::child("plan");
         let bound = question::bind_all(asked.request, &view.schema)?;
         if !asked.request.explain {
             question::permit(&bound, view)?;
         }
+        drop(planning);
         let live = match asked.left_out.is_empty() {
             true => self.live_rows(view).await?,
             false => Box::pin(self.live_rows_without(view, asked.left_out)).await?,
@@ -335,21 +338,22 @@ impl Namespace {
 
     /// Answers one question of a request.
     async fn answer(&self, source: &Source, bound: Bound) -> Result<Answered<Found>> {
-        let began_ms = self.shared.clock.monotonic_ms();
+        let (span, began_us) = (Span::child("search"), self.shared.clock.monotonic_us());
         let kind = bound.kind();
         let answered = match bound {
             Bound::Rows(query) => {
-                let answered = scan::run(source, &query).await?;
+                let answered = span.scope(pin!(scan::run(source, &query))).await?;
                 if answered.looked.by_codes {
                     self.sample_recall(source, &query, &answered.found);
                 }
                 answered.map(Found::Rows)
             }
-            Bound::Totals(plan) => Box::pin(totals::run(source, &plan)).await?,
-            Bound::Recall(asked) => Box::pin(recall::run(source, &asked)).await?,
+            Bound::Totals(plan) => span.scope(Box::pin(totals::run(source, &plan))).await?,
+            Bound::Recall(asked) => span.scope(Box::pin(recall::run(source, &asked))).await?,
         };
-        let elapsed_ms = self.shared.clock.monotonic_ms().saturating_sub(began_ms);
-        let seconds = elapsed_ms as f64 / 1_000.0;
+        span.text("elacsym.kind", kind)
+            .number("elacsym.segments", answered.looked.segments_searched);
+        let seconds = self.shared.clock.seconds_since(began_us);
         let metrics = &self.shared.metrics.query;
         metrics.observe(kind, seconds, answered.looked.scanned_rows);
         Ok(answered)

@@ -22,6 +22,7 @@ use crate::format::segment::VectorClusters;
 use crate::namespace::SEGMENTS_AT_ONCE;
 use crate::query::bind::BoundQuery;
 use crate::segment::{ClusterCodes, Codes, ResidentCodes};
+use crate::telemetry::Span;
 use crate::types::{AttrId, DistanceMetric};
 use crate::vector::ivf::{ClusterBytes, Clusters, Near, Place, Search, Searched, deviations};
 use crate::vector::rabitq::CodeQuery;
@@ -175,7 +176,7 @@ async fn open(
     query: &BoundQuery,
     wanted: Wanted<'_>,
 ) -> Result<(Part, Option<Arc<VectorClusters>>)> {
-    let segment = Arc::clone(part.reader.segment());
+    let (segment, span) = (Arc::clone(part.reader.segment()), part.span());
     let opened = async {
         let part = segment::matching_part(part, verdict, query).await?;
         if wanted.exact || part.live.count() == 0 {
@@ -185,7 +186,9 @@ async fn open(
         let clusters = part.or_documents(clusters)?.flatten();
         Ok((part, clusters))
     };
-    opened.await.map_err(|error| of_segment(error, &segment))
+    span.scope(opened)
+        .await
+        .map_err(|error| of_segment(error, &segment))
 }
 
 /// Searches segments by their codes; those whose codes cannot be read are compared whole.
@@ -193,7 +196,12 @@ async fn search_readable(mut indexed: Vec<Indexed>, wanted: Wanted<'_>) -> Resul
     let mut found = Vec::new();
     while !indexed.is_empty() {
         let all: Arc<[Indexed]> = indexed.into();
-        let error = match search(&all, wanted).await {
+        let span = Span::child("search.clusters");
+        let error = match span
+            .number("elacsym.segments", all.len())
+            .scope(search(&all, wanted))
+            .await
+        {
             Ok(more) => {
                 found.extend(more);
                 break;

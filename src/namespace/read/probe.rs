@@ -20,6 +20,7 @@ use crate::namespace::handle::{Namespace, View};
 use crate::runtime::defer::after_ready_tasks;
 use crate::store::StoreKind;
 use crate::store::count::RequestCounter;
+use crate::telemetry::Span;
 use crate::wal::Probed;
 
 type Found = Result<Arc<View>, Arc<Error>>;
@@ -40,12 +41,13 @@ struct Last {
 impl Namespace {
     /// A view that holds every write acknowledged before this call. Cancel safe: others who wait go on.
     pub(crate) async fn current_view(self: &Arc<Self>) -> Result<Arc<View>> {
+        let span = Span::child("log.check");
         let is_local = self.shared.bucket.kind() == StoreKind::Local;
         let round = self.next_round(is_local.then(|| thread::current().id()));
         if is_local {
             after_ready_tasks().await;
         }
-        let found = round.await;
+        let found = span.scope(round).await;
         found.map_err(|error| error.duplicate())
     }
 
@@ -104,9 +106,9 @@ impl Namespace {
             Arc::clone(self),
             RequestCounter::current().unwrap_or_default(),
         );
-        self.shared.tasks.spawn(async move {
+        self.shared.tasks.spawn(Span::current().scope(async move {
             let _ = sender.send(counter.scope(namespace.refresh()).await);
-        });
+        }));
         let found = receiver.await;
         found.unwrap_or_else(|_| Err(Error::unavailable("the task that reads the log ended")))
     }

@@ -59,7 +59,10 @@ pub(super) async fn scan(
     order: &Arc<BoundOrder>,
 ) -> Result<Scanned> {
     let segment = Arc::clone(part.reader.segment());
-    let scanned = scan_part(part, verdict, query, order).await;
+    let scanned = part
+        .span()
+        .scope(scan_part(part, verdict, query, order))
+        .await;
     scanned.map_err(|error| of_segment(error, &segment))
 }
 

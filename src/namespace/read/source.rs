@@ -19,6 +19,7 @@ use crate::query::plan::Plan;
 use crate::runtime::ComputePool;
 use crate::segment::SegmentReader;
 use crate::store::cache::{BlockCache, Purpose, ScanShare};
+use crate::telemetry::Span;
 use crate::types::{AttrId, NamespaceSchema};
 use crate::vector::ivf::MISSED;
 
@@ -206,6 +207,13 @@ pub(super) struct Part {
 }
 
 impl Part {
+    /// Starts the span of a search in this segment.
+    pub(super) fn span(&self) -> Span {
+        let span = Span::child("search.segment");
+        span.text("elacsym.key", &self.reader.segment().parquet.path);
+        span
+    }
+
     /// The share of the nearest rows that a search by codes of an attribute is to aim at missing.
     pub(super) fn missed(&self, attr: AttrId) -> f64 {
         let index = self.reader.segment().index.hash;

@@ -83,7 +83,10 @@ async fn of_part(
     plan: &Arc<BoundTotals>,
 ) -> Result<Totals> {
     let segment = Arc::clone(part.reader.segment());
-    let totals = of_segment_part(source, part, verdict, plan).await;
+    let totals = part
+        .span()
+        .scope(of_segment_part(source, part, verdict, plan))
+        .await;
     totals.map_err(|error| of_segment(error, &segment))
 }
 

@@ -306,14 +306,21 @@ async fn broad_filter_gets_an_index_in_spare_memory_only_if_it_follows_the_vecto
         ..world_on(memory(), 1)
     };
     let engine = Engine::new(world, EngineOptions::default());
-    tools::write(&engine, batch(0..9_000, 0)).await;
+    let (mut batch, groups) = (batch(0..9_000, 0), |id| {
+        [("random", id as i64 % 50), ("clump", mixed(id) % 50)]
+    });
+    for (document, id) in batch.upserts.iter_mut().zip(0..) {
+        document
+            .attributes
+            .extend(groups(id).map(|(name, group)| (name.into(), RawValue::Int(group))));
+    }
+    tools::write(&engine, batch).await;
     tools::flush(&engine).await;
     join(&engine).await;
-    let of_clumps: Vec<u64> = (0..9_000).filter(|id| mixed(*id) % 50 < 20).collect();
-    let at_random: Vec<u64> = (0..9_000).filter(|id| id % 5 < 2).collect();
     let near = |id| numbers(vector(id, 7).into_iter().map(|x| x as f64));
-    for (ids, is_indexed) in [(at_random, false), (of_clumps, true)] {
-        let filter = crate::filter::parse(&json!(["id", "In", ids])).expect("a filter");
+    for (at, is_indexed) in [false, true].into_iter().enumerate() {
+        let ids: Vec<u64> = (0..9_000).filter(|id| groups(*id)[at].1 < 20).collect();
+        let filter = crate::filter::parse(&json!([groups(0)[at].0, "Lt", 20])).expect("a filter");
         let spare = engine.shared.cache.spare_bytes();
         for _ in 0..3 {
             let recall = recall(&engine, (0..30).map(near), &filter, ids.len()).await;

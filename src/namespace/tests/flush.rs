@@ -299,22 +299,31 @@ async fn log_of_flushed_blocks_is_truncated_and_a_lagging_engine_opens_again() {
 
 #[tokio::test]
 async fn log_of_a_busy_namespace_is_truncated_an_hour_behind_over_http() {
-    let dated = Arc::new(Dated::new(memory(), StoreKind::Http, 1_700_000_000_000));
+    truncates_behind("s3://bucket", 1).await;
+}
+
+#[tokio::test]
+async fn log_on_azure_outlives_the_longest_token() {
+    truncates_behind("az://container", 30).await;
+}
+
+async fn truncates_behind(url: &'static str, hours: i64) {
+    let dated = Arc::new(Dated::new(memory(), StoreKind::Http, 1_700_000_000_000).named(url));
     let bucket = Arc::clone(&dated) as Arc<dyn Bucket>;
     let options = small_blocks();
     let mut model = Model::new();
     let mut slots_at = Vec::new();
-    // Two hours and a half of a flush every ten minutes, each of which raises the floor, and each by another
+    // Six flushes in each grace, each of which raises the floor, and each by another
     // engine: none stays for as long as the grace.
     for round in 0..15 {
         let engine = engine_with(Arc::clone(&bucket), round + 1, options.clone());
         churn(&engine, &mut model, round, 8).await;
         engine.flush(&name()).await.expect("a flush");
         slots_at.push(count_of(&*bucket, "/wal/").await);
-        dated.pass_ms(600_000);
+        dated.pass_ms(hours * 600_000);
     }
     let is_whole = slots_at[..7].windows(2).all(|pair| pair[0] < pair[1]);
-    assert!(is_whole, "slots went before the hour: {slots_at:?}");
+    assert!(is_whole, "slots went before the grace: {slots_at:?}");
     let (last, most) = (slots_at[14], slots_at.iter().max());
     assert!(last < 130, "{last} slots are left, {most:?} at most");
     let marks = count_of(&*bucket, "/floor/").await;

@@ -1,6 +1,8 @@
 //! Beginnings and ends: opens that take long, drops that meet faults or another incarnation.
 
 use super::*;
+use crate::store::StoreKind;
+use crate::store::case_folding::CaseFolding;
 use crate::store::fault::Point;
 
 #[tokio::test]
@@ -65,5 +67,27 @@ async fn eventual_read_counts_staleness_from_the_beginning_of_a_slow_open() {
         reply.rows.len(),
         2,
         "acknowledged ten seconds before the open ended"
+    );
+}
+
+#[tokio::test]
+async fn name_that_a_file_system_folds_onto_another_is_refused_and_changes_nothing() {
+    let engine = engine_on(Arc::new(CaseFolding::new(StoreKind::Local)), 1);
+    tools::write(&engine, upsert([(1, 1)])).await;
+    let other = NamespaceName::parse(&name().as_str().to_uppercase()).expect("a name");
+    for outcome in [
+        engine.write(&other, upsert([(2, 2)]), None).await.map(drop),
+        engine.query(&other, all()).await.map(drop),
+        engine.delete(&other).await,
+        engine.purge(&other).await,
+    ] {
+        assert_eq!(
+            outcome.expect_err("a collision").code(),
+            "namespace_case_conflict"
+        );
+    }
+    assert_eq!(
+        rows(&engine_on(Arc::clone(&engine.shared.bucket), 2)).await,
+        [(1, 1)]
     );
 }

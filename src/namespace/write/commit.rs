@@ -13,6 +13,7 @@ use crate::lsm::{Applied, Entry, State, settings};
 use crate::namespace::handle::{Log, Namespace, not_found};
 use crate::namespace::read::{Gone, is_missing, judge};
 use crate::runtime::{FailPoint, failpoint};
+use crate::telemetry::Span;
 use crate::telemetry::metrics::AppendOutcome;
 use crate::types::document::WriteOutcome;
 use crate::types::settings::SettingsChange;
@@ -55,7 +56,10 @@ impl Namespace {
         metrics.observe_append(outcome, elapsed_ms as f64 / 1_000.0, requests.len());
         match committed {
             Ok(outcomes) => outcomes,
-            Err(error) => requests.iter().map(|_| Err(error.duplicate())).collect(),
+            Err(error) => {
+                Span::current().fail(error.code());
+                requests.iter().map(|_| Err(error.duplicate())).collect()
+            }
         }
     }
 
@@ -100,6 +104,8 @@ impl Namespace {
                 .await?;
             if let Tried::Committed(seq, applied) = tried {
                 effective(seq, applied)?;
+                self.commit_spans
+                    .push(seq.0, Span::current().number("elacsym.seq", seq.0));
                 return Ok(group::outcomes(fates, seq));
             }
         }

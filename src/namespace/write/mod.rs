@@ -26,6 +26,7 @@ use tokio::sync::oneshot;
 use super::IdempotencyKey;
 use super::handle::Namespace;
 use crate::error::{Error, ErrorKind, Result};
+use crate::telemetry::Span;
 use crate::types::document::{WriteBatch, WriteOutcome};
 use crate::types::limits;
 
@@ -36,7 +37,12 @@ pub(crate) struct Request {
     pub(crate) key: Option<IdempotencyKey>,
 }
 
-type Reply = oneshot::Sender<Result<WriteOutcome>>;
+/// The way back to a request.
+#[derive(Debug)]
+struct Reply {
+    sender: oneshot::Sender<Result<WriteOutcome>>,
+    span: Span,
+}
 
 /// Requests waiting for the next commit.
 #[derive(Debug, Default)]
@@ -64,8 +70,12 @@ impl Namespace {
 
     async fn submit(self: &Arc<Self>, request: Request) -> Result<WriteOutcome> {
         self.touch();
-        self.hold_back().await?;
-        let (reply, answer) = oneshot::channel();
+        Span::child("admission").scope(self.hold_back()).await?;
+        let (sender, answer) = oneshot::channel();
+        let reply = Reply {
+            sender,
+            span: Span::child("write"),
+        };
         if self.enqueue(request, reply)? {
             let namespace = Arc::clone(self);
             self.shared
@@ -102,11 +112,17 @@ impl Namespace {
             let Some((requests, replies)) = self.next_group() else {
                 return;
             };
-            let outcomes = self.commit_group(&mut slot, requests).await;
+            let outcomes = {
+                let span = Span::shared("commit", replies.iter().map(|reply| &reply.span));
+                span.number("elacsym.requests", requests.len())
+                    .scope(self.commit_group(&mut slot, requests))
+                    .await
+            };
             drop(slot);
             for (reply, outcome) in replies.into_iter().zip(outcomes) {
+                drop(reply.span);
                 // Nobody waits for it if the client has gone; the write stands.
-                let _ = reply.send(outcome);
+                let _ = reply.sender.send(outcome);
             }
         }
     }

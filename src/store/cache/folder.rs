@@ -37,6 +37,8 @@ const UNITS: u64 = 32;
 
 /// Memory for parts on their way to the disk, bytes; what comes while it is full is left out.
 const BUFFER_BYTES: usize = 16 << 20;
+/// The same for the room of parts below a page.
+const SMALL_BUFFER_BYTES: usize = 4 << 20;
 
 type Room = HybridCache<PartKey, StoredPart>;
 
@@ -61,15 +63,15 @@ impl CacheFolder {
     pub async fn open(path: &Path, bytes: u64) -> Result<Self> {
         let lock = lock(path)?;
         let share_bytes = bytes / SHARE;
-        let room = async |name, bytes| {
+        let room = async |name, bytes, buffer_bytes| {
             let folder = path.join(FORMAT).join(name);
-            let opened = open_room(&folder, bytes).await;
+            let opened = open_room(&folder, bytes, buffer_bytes).await;
             opened.map_err(|error| unusable(path, &error))
         };
         Ok(Self {
-            sources: room("sources", share_bytes).await?,
-            small: room("small", share_bytes).await?,
-            others: room("others", bytes - 2 * share_bytes).await?,
+            sources: room("sources", share_bytes, BUFFER_BYTES).await?,
+            small: room("small", share_bytes, SMALL_BUFFER_BYTES).await?,
+            others: room("others", bytes - 2 * share_bytes, BUFFER_BYTES).await?,
             path: path.to_owned(),
             bytes,
             _lock: lock,
@@ -115,14 +117,14 @@ fn unusable(path: &Path, reason: &dyn fmt::Display) -> Error {
     ))
 }
 
-async fn open_room(folder: &Path, bytes: u64) -> foyer::Result<Room> {
+async fn open_room(folder: &Path, bytes: u64, buffer_bytes: usize) -> foyer::Result<Room> {
     let size = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);
     let unit_bytes = (bytes / UNITS).clamp(UNIT_BYTES.0, UNIT_BYTES.1);
     let device = FsDeviceBuilder::new(folder).with_capacity(size(bytes));
     let engine = BlockEngineConfig::new(device.build()?)
         .with_block_size(size(unit_bytes))
-        .with_buffer_pool_size(BUFFER_BYTES)
-        .with_submit_queue_size_threshold(BUFFER_BYTES);
+        .with_buffer_pool_size(buffer_bytes)
+        .with_submit_queue_size_threshold(buffer_bytes);
     // Nothing is kept in the memory that a cache of foyer cannot be without: ours lies above it.
     HybridCache::builder()
         .with_name("elacsym")

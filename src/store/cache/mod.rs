@@ -388,6 +388,7 @@ impl BlockCache {
 
     /// Counts bytes of codes that a search found in memory.
     pub fn count_codes(&self, n_bytes: u64) {
+        self.0.metrics.observe_resident();
         count::found_in_memory(n_bytes as usize);
     }
 

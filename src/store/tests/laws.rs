@@ -5,6 +5,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use prometheus::Registry;
 
+use super::super::case_folding::CaseFolding;
 use super::super::conformance::{self, LAWS};
 use super::super::count::Counting;
 use super::super::fault::{CreateFault, FaultRates, Faulty};
@@ -195,4 +196,11 @@ async fn laws_under_network_faults_never_see_two_winners() {
             assert!(!two_winners, "seed {seed}: {violation}");
         }
     }
+}
+
+#[tokio::test]
+async fn laws_let_a_directory_ignore_case_and_no_server() {
+    assert_lawful(&CaseFolding::new(StoreKind::Local)).await;
+    let verdict = conformance::check(&CaseFolding::new(StoreKind::Http), &Counted::default()).await;
+    assert_eq!(verdict.expect_err("one key").law, "case_sensitive");
 }

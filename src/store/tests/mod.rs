@@ -15,6 +15,7 @@ mod hedging;
 mod laws;
 mod local;
 mod opening;
+mod providers;
 mod resolving;
 
 /// Counts up: fresh on every draw, the same in every run.

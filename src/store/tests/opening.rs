@@ -2,7 +2,7 @@ use std::io::{Read, Write};
 use std::net::TcpListener;
 use std::sync::Arc;
 
-use super::super::http_date::parse_date;
+use super::super::transport::parse_date;
 use super::super::{Bucket, CreateOutcome, GetOutcome, StoreError, StoreKind, StoreOptions, open};
 use super::{body, create, text};
 use crate::error::ErrorKind;
@@ -40,10 +40,11 @@ async fn open_bad_url_says_what_is_wrong() {
         ("s3://", "bucket"),
         ("s3://key:hidden@bucket/p", "bucket"),
         ("s3://bucket/../p", "prefix"),
+        ("s3://logs--use1-az4--x-s3", "S3 Express"),
         ("gs://bucket/a b", "prefix"),
     ];
     for (url, part) in cases {
-        let error = open(url, &StoreOptions::default()).await;
+        let error = open(url, &keyed("http://127.0.0.1:1")).await;
         let error = error.expect_err("a bad url is refused");
         assert_eq!(error.kind(), ErrorKind::InvalidRequest, "{url}");
         assert!(error.message().contains(part), "{url}: {error}");
@@ -74,11 +75,11 @@ fn http_date_is_parsed_and_nonsense_is_none() {
 
 /// Whether a request is whole without a body.
 fn is_bare(request: &[u8]) -> bool {
-    request.starts_with(b"GET ") && request.ends_with(b"\r\n\r\n")
+    !request.starts_with(b"PUT ") && request.ends_with(b"\r\n\r\n")
 }
 
 /// Answers each connection with the next text and closes it; an empty text closes without an answer.
-fn serve(replies: Vec<&'static str>) -> String {
+pub(super) fn serve(replies: Vec<&'static str>) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = listener.local_addr().expect("it is bound");
     std::thread::spawn(move || {
@@ -101,16 +102,19 @@ fn serve(replies: Vec<&'static str>) -> String {
     format!("http://{address}")
 }
 
-async fn s3(endpoint: String) -> Arc<dyn Bucket> {
-    let options = StoreOptions {
-        endpoint: Some(endpoint),
+pub(super) fn keyed(endpoint: &str) -> StoreOptions {
+    StoreOptions {
+        endpoint: Some(endpoint.to_owned()),
         region: Some("us-east-1".to_owned()),
         access_key_id: Some("test".to_owned()),
         secret_access_key: Some("test".to_owned()),
         allow_http: true,
         ..StoreOptions::default()
-    };
-    let bucket = open("s3://bucket/prefix", &options).await;
+    }
+}
+
+async fn s3(endpoint: String) -> Arc<dyn Bucket> {
+    let bucket = open("s3://bucket/prefix", &keyed(&endpoint)).await;
     bucket.expect("it opens")
 }
 
@@ -134,7 +138,8 @@ async fn create_over_http_tells_the_four_outcomes_apart() {
         ("HTTP/1.1 409 Conflict\r\n", "exists"),
         ("HTTP/1.1 403 Forbidden\r\n", "refused"),
         ("HTTP/1.1 400 Bad Request\r\n", "refused"),
-        ("HTTP/1.1 429 Too Many Requests\r\n", "refused"),
+        ("HTTP/1.1 429 Too Many Requests\r\n", "unknown"),
+        ("HTTP/1.1 501 Not Implemented\r\n", "refused"),
         ("HTTP/1.1 500 Internal Server Error\r\n", "unknown"),
         ("HTTP/1.1 503 Service Unavailable\r\n", "unknown"),
         ("HTTP/1.1 408 Request Timeout\r\n", "unknown"),
@@ -193,7 +198,8 @@ async fn get_over_http_tells_the_date_of_a_missing_object_too() {
     let slow = "HTTP/1.1 503 Slow Down\r\nDate: Sun, 06 Nov 1994 07:00:00 GMT\r\nConnection: close\r\nContent-Length: 0\r\n\r\n";
     let date = Some(Timestamp(784_111_777_000));
     for (head, expected) in [(dated, date), (plain, None)] {
-        let missing: &str = format!("HTTP/1.1 404 Not Found\r\n{head}").leak();
+        let missing: &str =
+            format!("HTTP/1.1 404 Not Found\r\nx-ms-error-code: BlobNotFound\r\n{head}").leak();
         // Of a repeated request the last reply counts.
         let bucket = s3(serve(vec![missing, slow, missing])).await;
         for outcome in [bucket.get("k").await, bucket.get_range("k", 0..4).await] {
@@ -202,5 +208,98 @@ async fn get_over_http_tells_the_date_of_a_missing_object_too() {
                 GetOutcome::Found(found) => panic!("expected nothing, found {found:?}"),
             }
         }
+    }
+}
+
+/// A bucket without retries, whose server gives one error to five requests.
+async fn failing(status: u16, headers: &str, page: &str) -> Arc<dyn Bucket> {
+    let reply = format!(
+        "HTTP/1.1 {status} X\r\n{headers}Connection: close\r\nContent-Length: {}\r\n\r\n{page}",
+        page.len()
+    );
+    let options = StoreOptions {
+        retries_max: 0,
+        ..keyed(&serve(vec![&*reply.leak(); 5]))
+    };
+    open("s3://bucket", &options).await.expect("it opens")
+}
+
+#[tokio::test]
+async fn error_code_decides_between_missing_refused_and_unclear() {
+    for (status, page, may_pass) in [
+        (404, "<Error><Code>NoSuchKey</Code></Error>", None),
+        (404, "<Error><Code>NoSuchBucket</Code></Error>", Some(false)),
+        (404, "default backend - 404", Some(true)),
+        (
+            404,
+            "<html>/bucket/NoSuchKey was not found</html>",
+            Some(true),
+        ),
+        (404, "", Some(true)),
+        (
+            400,
+            "<Error><Code>RequestTimeout</Code></Error>",
+            Some(true),
+        ),
+        (
+            400,
+            "<Error><Code>InvalidArgument</Code></Error>",
+            Some(false),
+        ),
+    ] {
+        let bucket = failing(status, "", page).await;
+        for error in [
+            bucket.get("k").await.err(),
+            bucket.get_range("k", 0..4).await.err(),
+            bucket.get_range("k", 0..0).await.err(),
+            bucket.delete("k").await.err(),
+        ] {
+            assert_eq!(
+                error.as_ref().map(StoreError::may_pass),
+                may_pass,
+                "{page}: {error:?}"
+            );
+        }
+        let is_unknown = matches!(
+            bucket.create("k", text("BODY")).await,
+            Ok(CreateOutcome::Unknown(_))
+        );
+        assert_eq!(is_unknown, may_pass != Some(false), "{page}");
+    }
+}
+
+#[tokio::test]
+async fn retry_after_is_read_as_seconds_or_as_a_date() {
+    for (status, headers, expected) in [
+        (503, "Retry-After: 3\r\n", Some(3_000)),
+        (
+            503,
+            "Date: Sun, 06 Nov 1994 08:49:37 GMT\r\nRetry-After: Sun, 06 Nov 1994 08:49:39 GMT\r\n",
+            Some(2_000),
+        ),
+        (503, "Retry-After: soon\r\n", None),
+        (429, "", Some(1_000)),
+    ] {
+        let error = failing(status, headers, "")
+            .await
+            .delete("k")
+            .await
+            .expect_err("throttled");
+        assert_eq!(error.retry_after_ms(), expected, "{headers}");
+    }
+}
+
+#[tokio::test]
+async fn range_that_starts_at_the_end_is_empty_however_the_store_says_so() {
+    for (status, headers) in [(416, ""), (206, "Content-Range: bytes 10-9/10\r\n")] {
+        let found = failing(status, headers, "")
+            .await
+            .get_range("k", 10..12)
+            .await;
+        assert_eq!(
+            found.expect("an answer").into_bytes(),
+            Some(text("")),
+            "{status}"
+        );
     }
 }

@@ -1,6 +1,6 @@
 //! The cache of segment files.
 
-use prometheus::{IntCounter, IntGauge};
+use prometheus::{Gauge, IntCounter, IntGauge};
 
 use super::Registrar;
 use crate::error::Result;
@@ -44,6 +44,9 @@ impl DiskRead {
 /// The cache of segment files. Cloning shares the numbers.
 #[derive(Debug, Clone)]
 pub struct CacheMetrics {
+    memory: Tier,
+    disk: Tier,
+    hit_ratio: Gauge,
     hit_blocks: IntCounter,
     joined_blocks: IntCounter,
     missed_blocks: IntCounter,
@@ -70,6 +73,12 @@ pub struct CacheMetrics {
     pub footer_bytes: IntGauge,
 }
 
+#[derive(Debug, Clone)]
+struct Tier {
+    hits: IntCounter,
+    misses: IntCounter,
+}
+
 impl CacheMetrics {
     pub(super) fn new(registrar: &mut Registrar) -> Result<Self> {
         let blocks = registrar.counters(
@@ -92,7 +101,27 @@ impl CacheMetrics {
             "Parts that memory did not have and that the disk of the cache was asked for, by outcome.",
             &["outcome"],
         )?;
+        let hits = registrar.counters(
+            "elacsym_cache_hits_total",
+            "Reads that a tier of the cache served.",
+            &["tier"],
+        )?;
+        let misses = registrar.counters(
+            "elacsym_cache_misses_total",
+            "Reads that a tier of the cache passed on.",
+            &["tier"],
+        )?;
+        let tier = |name| Tier {
+            hits: hits.with_label_values(&[name]),
+            misses: misses.with_label_values(&[name]),
+        };
         Ok(Self {
+            memory: tier("memory"),
+            disk: tier("disk"),
+            hit_ratio: registrar.float_gauge(
+                "elacsym_cache_hit_ratio",
+                "Share of all reads since the start that memory served.",
+            )?,
             disk_reads: DiskRead::ALL.map(|outcome| disk_reads.with_label_values(&[outcome.label()])),
             hit_selections: selections.with_label_values(&["hit"]),
             missed_selections: selections.with_label_values(&["missed"]),
@@ -134,6 +163,10 @@ impl CacheMetrics {
 
     /// Records how a read from the disk ended.
     pub fn observe_disk(&self, outcome: DiskRead) {
+        match outcome {
+            DiskRead::Found => self.disk.hits.inc(),
+            _ => self.disk.misses.inc(),
+        }
         if let Some(counter) = self.disk_reads.get(outcome as usize) {
             counter.inc();
         }
@@ -152,5 +185,18 @@ impl CacheMetrics {
         self.hit_blocks.inc_by(n_hit as u64);
         self.joined_blocks.inc_by(n_joined as u64);
         self.missed_blocks.inc_by(n_missed as u64);
+        self.memory.hits.inc_by(n_hit as u64);
+        self.memory.misses.inc_by((n_joined + n_missed) as u64);
+    }
+
+    /// Records a search of codes that are in memory whole, which reads no blocks.
+    pub fn observe_resident(&self) {
+        self.memory.hits.inc();
+    }
+
+    pub(super) fn update_hit_ratio(&self) {
+        let (hits, misses) = (self.memory.hits.get(), self.memory.misses.get());
+        self.hit_ratio
+            .set(1.0 - misses as f64 / (hits + misses).max(1) as f64);
     }
 }

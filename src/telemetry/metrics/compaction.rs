@@ -1,6 +1,6 @@
 //! Numbers of merges.
 
-use prometheus::{Histogram, IntCounter, IntGauge};
+use prometheus::{Histogram, IntCounter, IntCounterVec, IntGauge};
 
 use super::{Registrar, SECONDS_BUCKETS};
 use crate::error::Result;
@@ -11,6 +11,7 @@ const SEGMENT_BUCKETS: [f64; 10] = [1.0, 2.0, 4.0, 8.0, 12.0, 16.0, 24.0, 48.0, 
 /// Merges of segments.
 #[derive(Debug, Clone)]
 pub struct CompactionMetrics {
+    attempts: IntCounterVec,
     /// Merges that were committed.
     pub merges_total: IntCounter,
     /// Merges that failed or came to nothing; segments stay as they are.
@@ -30,6 +31,11 @@ pub struct CompactionMetrics {
 impl CompactionMetrics {
     pub(super) fn new(registrar: &mut Registrar) -> Result<Self> {
         Ok(Self {
+            attempts: registrar.counters(
+                "elacsym_compactions_total",
+                "Merges that were begun, by trigger and result.",
+                &["trigger", "result"],
+            )?,
             merges_total: registrar
                 .counter("elacsym_compaction_merges_total", "Merges of segments.")?,
             failures_total: registrar.counter(
@@ -59,5 +65,12 @@ impl CompactionMetrics {
                 &SEGMENT_BUCKETS,
             )?,
         })
+    }
+
+    /// Counts a merge that has ended.
+    pub fn count(&self, trigger: &'static str, is_ok: bool) {
+        self.attempts
+            .with_label_values(&[trigger, if is_ok { "ok" } else { "failed" }])
+            .inc();
     }
 }

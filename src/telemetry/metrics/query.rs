@@ -2,7 +2,7 @@
 
 use prometheus::{Histogram, HistogramVec, IntCounter};
 
-use super::Registrar;
+use super::{Registrar, SECONDS_BUCKETS};
 use crate::error::Result;
 
 /// Shares of ten rows, and finer near all of them.
@@ -12,6 +12,10 @@ const RATIO_BUCKETS: [f64; 9] = [0.5, 0.7, 0.8, 0.9, 0.95, 0.97, 0.98, 0.99, 1.0
 #[derive(Debug)]
 pub struct QueryMetrics {
     seconds: HistogramVec,
+    requests: IntCounter,
+    request_seconds: Histogram,
+    /// Query requests that were refused as invalid.
+    pub validation_errors_total: IntCounter,
     /// Rows that queries looked at.
     pub scanned_rows_total: IntCounter,
     /// States of the past that were read from the log.
@@ -23,6 +27,9 @@ pub struct QueryMetrics {
 impl QueryMetrics {
     pub(super) fn new(registrar: &mut Registrar) -> Result<Self> {
         Ok(Self {
+requests: registrar.counter("elacsym_queries_total", "Query requests that reached the engine.")?,
+request_seconds: registrar.histogram("elacsym_query_duration_seconds", "Time of a query request in the engine, admission and log check included.", &SECONDS_BUCKETS)?,
+validation_errors_total: registrar.counter("elacsym_query_validation_errors_total", "Query requests that were refused as invalid.")?,
             seconds: registrar.histograms(
                 "elacsym_query_seconds",
                 "Time of a query inside the engine, by kind of ranking.",
@@ -42,6 +49,12 @@ impl QueryMetrics {
                 &RATIO_BUCKETS,
             )?,
         })
+    }
+
+    /// Records a request of one query or several.
+    pub fn observe_request(&self, seconds: f64) {
+        self.requests.inc();
+        self.request_seconds.observe(seconds);
     }
 
     /// Records one query; `kind` is a word for its ranking, such as `vector`, `text` or `order`.

@@ -1,0 +1,158 @@
+//! The checks of a store before anything is written to it.
+//!
+//! All laws are checked once for each location, which leaves a certificate in the bucket. A copy of the bucket has another
+//! location. Every later start creates the certificate again, which the store must refuse.
+
+use std::path::Path;
+
+use bytes::Bytes;
+use uuid::Uuid;
+
+use super::wire::Parts;
+use crate::config::StorageSettings;
+use crate::error::{Error, ErrorKind, Result};
+use crate::format::path;
+use crate::format::record::{self, StoreRecord};
+use crate::store::local::network_file_system;
+use crate::store::{Attempts, CreateOutcome, StoreError, conformance, create_once, probe};
+use crate::types::NamespaceId;
+
+/// Version of the list of laws.
+const CONFORMANCE: u32 = 2;
+/// Bytes of the first write: more than any object of the laws, so that a full store is reported as full.
+const FIRST_WRITE_BYTES: usize = 1 << 20;
+/// Attempts of a write whose answer is lost.
+const WRITES_MAX: u32 = 4;
+
+/// Checks that the store keeps the laws. A store in use that takes no writes is served all the same, for queries.
+///
+/// Errors: `Unavailable` naming the store and the law that it breaks.
+pub(super) async fn check(parts: &Parts, storage: &StorageSettings) -> Result<()> {
+    let bucket = &*parts.bucket;
+    let record = bucket.get(path::STORE).await?.into_bytes();
+    let is_in_use = record
+        .map(|bytes| record::decode::<StoreRecord>(path::STORE, &bytes))
+        .transpose()?
+        .is_some();
+    match check_file_system(parts, storage) {
+        Err(error) if is_in_use => tracing::warn!(
+            error = error.message(),
+            "store is served on an unsafe file system"
+        ),
+        checked => checked?,
+    }
+    let certificate = path::certificate(CONFORMANCE, &parts.location);
+    let is_certified = is_in_use && !bucket.get(&certificate).await?.is_missing();
+    let checked = match is_certified {
+        true => check_put_if_absent(parts, &certificate).await,
+        false => check_laws(parts).await,
+    };
+    match checked {
+        Err(error) if is_in_use && error.code() == "store_unavailable" => {
+            tracing::warn!(
+                error = error.message(),
+                "store was not checked: run `elacsym doctor` once it takes writes"
+            );
+            return Ok(());
+        }
+        checked => checked?,
+    }
+    if !is_in_use {
+        let record = StoreRecord {
+            store: NamespaceId(Uuid::from_u128(parts.entropy.next_u128())),
+            conformance: CONFORMANCE,
+        };
+        // Another node may pass the same test at the same time: either record will do.
+        create_once(bucket, path::STORE, Bytes::from(record::encode(&record))).await?;
+    }
+    if !is_certified {
+        create_once(bucket, &certificate, Bytes::new()).await?;
+    }
+    Ok(())
+}
+
+/// Refuses a directory on a network file system, unless the settings allow it.
+pub(super) fn check_file_system(parts: &Parts, storage: &StorageSettings) -> Result<()> {
+    let directory = parts
+        .bucket
+        .url()
+        .strip_prefix("file://")
+        .filter(|_| !storage.allow_network_fs);
+    match directory.and_then(|directory| network_file_system(Path::new(directory))) {
+        None => Ok(()),
+        Some(kind) => Err(unfit(
+            parts,
+            &format!(
+                "expected a local file system, found {kind}, where one machine can miss the writes of another; if only one machine \
+             uses the directory, set `storage.allow_network_fs = true`"
+            ),
+        )),
+    }
+}
+
+/// Runs all laws. Errors: `Unavailable` naming the store and its answer to a first write, or the law that it breaks.
+pub(super) async fn check_laws(parts: &Parts) -> Result<()> {
+    let (bucket, entropy) = (&*parts.bucket, &*parts.entropy);
+    write(parts, || async {
+        probe(bucket, &path::probe(entropy.next_u128()), FIRST_WRITE_BYTES).await
+    })
+    .await?;
+    conformance::check(bucket, entropy)
+        .await
+        .map_err(|violation| unfit(parts, &violation))
+}
+
+async fn check_put_if_absent(parts: &Parts, existing: &str) -> Result<()> {
+    let overwrites = || async {
+        match parts.bucket.create(existing, Bytes::new()).await? {
+            CreateOutcome::Created { .. } => Ok(true),
+            CreateOutcome::Exists => Ok(false),
+            CreateOutcome::Unknown(error) => Err(error),
+        }
+    };
+    match write(parts, overwrites).await? {
+        true => Err(unfit(
+            parts,
+            &"no put-if-absent: expected a conditional write to an existing key to fail, found it accepted",
+        )),
+        false => Ok(()),
+    }
+}
+
+/// Attempts a write until the store gives a clear answer.
+async fn write<T: Send, F>(parts: &Parts, attempt: impl Fn() -> F + Send) -> Result<T>
+where
+    F: Future<Output = Result<T, StoreError>> + Send,
+{
+    let (mut attempts, mut left) = (Attempts::default(), WRITES_MAX);
+    loop {
+        let error = match attempt().await {
+            Ok(outcome) => return Ok(outcome),
+            Err(error) if error.lacks_put_if_absent() => return Err(unfit(parts, &error)),
+            Err(error) => error,
+        };
+        left -= 1;
+        if left == 0
+            || !error.may_pass()
+            || !parts
+                .bucket
+                .back_off(&mut attempts, error.retry_after_ms())
+                .await
+        {
+            let message = format!("store {} takes no writes: {error}", parts.location);
+            return Err(Error::new(
+                ErrorKind::Unavailable,
+                "store_unavailable",
+                message,
+            ));
+        }
+    }
+}
+
+fn unfit(parts: &Parts, reason: &dyn std::fmt::Display) -> Error {
+    Error::new(
+        ErrorKind::Unavailable,
+        "store_unfit",
+        format!("store {} cannot be used: {reason}", parts.location),
+    )
+}

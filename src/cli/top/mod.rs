@@ -1,0 +1,131 @@
+//! `elacsym top`: the metrics of a server on a terminal, live.
+//!
+//! Owns: the polling and the terminal. Must not know: the engine; it reads `/metrics` as any scraper does. Read `screen.rs` first.
+
+mod scrape;
+mod screen;
+
+use std::io::{self, Write};
+use std::time::Duration;
+
+use clap::Args;
+use console::Term;
+
+use self::scrape::Scrape;
+use super::wire;
+use crate::error::{Error, Result};
+use crate::runtime::SystemClock;
+use crate::runtime::clock::sleep_ms;
+use crate::store;
+use crate::types::Clock;
+
+const TIMEOUT: Duration = Duration::from_secs(5);
+/// Longest page of metrics that is read; a server's has about 100 KB.
+const PAGE_BYTES_MAX: usize = 16 << 20;
+
+#[derive(Debug, Args)]
+pub(super) struct TopArgs {
+    /// Address of the server
+    #[arg(
+        long,
+        value_name = "URL",
+        env = "ELACSYM_URL",
+        default_value = "http://127.0.0.1:3000"
+    )]
+    url: String,
+    /// Seconds between two updates
+    #[arg(long, short = 'd', value_name = "SECONDS", default_value_t = 2, value_parser = clap::value_parser!(u64).range(1..=3_600))]
+    interval: u64,
+    /// Stop after so many updates [default: at Ctrl-C]
+    #[arg(long, short = 'n', value_name = "N")]
+    count: Option<u64>,
+}
+
+/// Shows a server until interrupted. Errors: `Unavailable` where it does not answer at first; later outages are shown.
+pub(super) fn top(args: &TopArgs) -> Result<()> {
+    store::open::provide_tls();
+    let client = reqwest::Client::builder().timeout(TIMEOUT).build();
+    let client =
+        client.map_err(|error| Error::internal("cannot make an HTTP client").with_source(error))?;
+    let scheme = if args.url.contains("://") {
+        ""
+    } else {
+        "http://"
+    };
+    let url = format!(
+        "{scheme}{}",
+        args.url.trim_end_matches('/').trim_end_matches("/metrics")
+    );
+    let clock = SystemClock::new();
+    wire::runtime()?.block_on(async {
+        let (mut last, mut last_us) = (fetch(&client, &url).await?, clock.monotonic_us());
+        for _ in 0..args.count.unwrap_or(u64::MAX) {
+            sleep_ms(args.interval * 1_000).await;
+            let mut lines = vec![
+                format!("elacsym top  {url}  every {} s", args.interval),
+                String::new(),
+            ];
+            match fetch(&client, &url).await {
+                Ok(now) => {
+                    lines.extend(screen::render(
+                        &now,
+                        &now.rates_since(&last, clock.seconds_since(last_us)),
+                    ));
+                    (last, last_us) = (now, clock.monotonic_us());
+                }
+                Err(error) => lines.push(error.chain()),
+            }
+            // The reader of a pipe has gone.
+            if draw(&lines).is_err() {
+                break;
+            }
+        }
+        Ok(())
+    })
+}
+
+async fn fetch(client: &reqwest::Client, url: &str) -> Result<Scrape> {
+    let failed = |error| {
+        Error::unavailable(format!("no metrics from {url} (`--url`, ELACSYM_URL)"))
+            .with_source(error)
+    };
+    let answer = client.get(format!("{url}/metrics")).send().await;
+    let (mut answer, mut page) = (
+        answer
+            .and_then(reqwest::Response::error_for_status)
+            .map_err(failed)?,
+        Vec::new(),
+    );
+    while page.len() < PAGE_BYTES_MAX
+        && let Some(chunk) = answer.chunk().await.map_err(failed)?
+    {
+        page.extend_from_slice(&chunk);
+    }
+    let scrape = Scrape::parse(&String::from_utf8_lossy(&page));
+    match scrape.has("elacsym_queries_total") {
+        true => Ok(scrape),
+        false => Err(Error::unavailable(format!(
+            "{url}/metrics has no `elacsym_queries_total`: expected an Elacsym server of this version or a later one (`--url`)"
+        ))),
+    }
+}
+
+/// Repaints a terminal, cut to its size, or appends to a pipe.
+fn draw(lines: &[String]) -> io::Result<()> {
+    let mut terminal = Term::buffered_stdout();
+    let (mut rows, mut columns) = (usize::MAX, usize::MAX);
+    if terminal.is_term() {
+        let size = terminal.size();
+        (rows, columns) = (usize::from(size.0).saturating_sub(1), usize::from(size.1));
+        terminal.clear_screen()?;
+    }
+    for line in lines.iter().take(rows) {
+        let printable: String = line
+            .chars()
+            .filter(|c| !c.is_control())
+            .take(columns)
+            .collect();
+        writeln!(terminal, "{printable}")?;
+    }
+    terminal.flush()
+}

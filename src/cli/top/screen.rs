@@ -1,0 +1,152 @@
+//! The lines of `elacsym top`, within 80 columns: the server, its store, and its busiest namespaces. Pure.
+
+use indicatif::{HumanBytes, HumanCount};
+
+use super::scrape::Scrape;
+
+/// Lays out a scrape and the rates since the one before it.
+pub(super) fn render(now: &Scrape, rates: &Scrape) -> Vec<String> {
+    [latencies(rates), server(now, rates), namespaces(now, rates)].join(&String::new())
+}
+
+fn latencies(rates: &Scrape) -> Vec<String> {
+    let histograms = [
+        ("queries", "elacsym_query_duration_seconds"),
+        ("upserts", "elacsym_upsert_duration_seconds"),
+        ("store", "elacsym_store_request_seconds"),
+    ];
+    let mut lines = vec![format!(
+        "{:>20}{:>12}{:>12}{:>12}",
+        "PER SECOND", "P50", "P95", "P99"
+    )];
+    lines.extend(histograms.map(|(title, name)| {
+        let [p50, p95, p99] =
+            [0.5, 0.95, 0.99].map(|quantile| time(rates.quantile(name, quantile)));
+        format!(
+            "{title:<10}{:>10.1}{p50:>12}{p95:>12}{p99:>12}",
+            rates.sum(&format!("{name}_count"), &[])
+        )
+    }));
+    lines
+}
+
+fn server(now: &Scrape, rates: &Scrape) -> Vec<String> {
+    let (gauge, rate) = (|name| now.sum(name, &[]), |name| rates.sum(name, &[]));
+    let moved = |operations: [&str; 2]| {
+        bytes(
+            operations
+                .iter()
+                .map(|operation| {
+                    rates.sum("elacsym_store_bytes_total", &[("operation", operation)])
+                })
+                .sum(),
+        )
+    };
+    let [hits, misses] = ["elacsym_cache_hits_total", "elacsym_cache_misses_total"]
+        .map(|name| rates.sum(name, &[("tier", "memory")]));
+    let hit_ratio = if hits + misses > 0.0 {
+        format!("{:.1} % hits", 100.0 * hits / (hits + misses))
+    } else {
+        "no reads".to_owned()
+    };
+    vec![
+        format!(
+            "errors/s  {}",
+            breakdown(rates, "elacsym_errors_total", "type")
+        ),
+        format!(
+            "rows/s    {}",
+            breakdown(rates, "elacsym_written_rows_total", "operation")
+        ),
+        format!(
+            "store/s   {}",
+            breakdown(rates, "elacsym_store_requests_total", "operation")
+        ),
+        format!(
+            "          {} read, {} written",
+            moved(["get", "get_range"]),
+            moved(["create", "put"])
+        ),
+        format!(
+            "cache     {hit_ratio}, blocks {}, vectors {}",
+            bytes(gauge("elacsym_cache_used_bytes")),
+            bytes(gauge("elacsym_cache_code_bytes"))
+        ),
+        format!(
+            "open      namespaces {}, rows {}, segments {} ({})",
+            count(gauge("elacsym_namespaces")),
+            count(gauge("elacsym_rows")),
+            count(gauge("elacsym_segments")),
+            bytes(gauge("elacsym_index_size_bytes"))
+        ),
+        format!(
+            "backlog   {} to flush (for {:.0} s), {} to merge",
+            bytes(gauge("elacsym_tail_bytes")),
+            gauge("elacsym_flush_lag_seconds"),
+            bytes(gauge("elacsym_compaction_debt_bytes"))
+        ),
+        format!(
+            "process   {} resident, {:.0} % CPU",
+            bytes(gauge("process_resident_memory_bytes")),
+            100.0 * rate("process_cpu_seconds_total")
+        ),
+    ]
+}
+
+fn namespaces(now: &Scrape, rates: &Scrape) -> Vec<String> {
+    const REQUESTS: &str = "elacsym_namespace_requests_total";
+    if !now.has(REQUESTS) {
+        return vec![
+            "The busiest namespaces appear here with `metrics.per_namespace = true`.".to_owned(),
+        ];
+    }
+    let mut lines = vec![format!(
+        "{:>9}{:>9}{:>10}{:>13}{:>9}  NAMESPACE",
+        "QUERIES/S", "WRITES/S", "MEAN", "ROWS", "SEGMENTS"
+    )];
+    for (name, all) in rates.sum_by(REQUESTS, "namespace") {
+        let own = ("namespace", name);
+        let [queries, writes] = ["query", "write"]
+            .map(|operation| rates.sum(REQUESTS, &[own, ("operation", operation)]));
+        let mean = time(
+            (all > 0.0).then(|| rates.sum("elacsym_namespace_request_seconds_total", &[own]) / all),
+        );
+        let [rows, segments] = ["elacsym_namespace_rows", "elacsym_namespace_segments"]
+            .map(|size| count(now.sum(size, &[own])));
+        lines.push(format!(
+            "{queries:>9.1}{writes:>9.1}{mean:>10}{rows:>13}{segments:>9}  {name}"
+        ));
+    }
+    lines
+}
+
+fn breakdown(rates: &Scrape, name: &str, label: &str) -> String {
+    let parts = rates
+        .sum_by(name, label)
+        .into_iter()
+        .filter(|(_, rate)| *rate > 0.0);
+    let parts: Vec<String> = parts
+        .map(|(value, rate)| format!("{value} {rate:.1}"))
+        .collect();
+    if parts.is_empty() {
+        "none".to_owned()
+    } else {
+        parts.join(", ")
+    }
+}
+
+fn time(seconds: Option<f64>) -> String {
+    match seconds {
+        None => "-".to_owned(),
+        Some(seconds) if seconds < 1.0 => format!("{:.2} ms", seconds * 1e3),
+        Some(seconds) => format!("{seconds:.2} s"),
+    }
+}
+
+fn bytes(value: f64) -> HumanBytes {
+    HumanBytes(value as u64)
+}
+
+fn count(value: f64) -> String {
+    HumanCount(value as u64).to_string()
+}

@@ -1,0 +1,99 @@
+//! The sizes and request counts of open namespaces, for metrics. Asks the store nothing.
+
+use parking_lot::Mutex;
+
+use super::Engine;
+use super::handle::Namespace;
+use crate::format::wal::HEADER_BYTES;
+use crate::lsm::Segment;
+use crate::lsm::state::Life;
+use crate::telemetry::metrics::usage::{Requests, Tally, Usage};
+use crate::types::NamespaceName;
+
+/// Time after which a request counts half towards how busy a namespace is.
+const HALF_LIFE_MS: f64 = 300_000.0;
+
+/// The requests to a namespace, and the monotonic time of the last one.
+#[derive(Debug, Default)]
+pub(super) struct Activity(Mutex<(Requests, u64)>);
+
+fn decayed((requests, last_ms): (Requests, u64), now_ms: u64) -> Requests {
+    let half_lives = now_ms.saturating_sub(last_ms) as f64 / HALF_LIFE_MS;
+    Requests {
+        recent: requests.recent / half_lives.exp2(),
+        ..requests
+    }
+}
+
+impl Engine {
+    /// Lists the usage of all open namespaces, as this node last saw them.
+    pub fn usage(&self) -> Vec<Usage> {
+        let now_ms = self.shared.clock.monotonic_ms();
+        self.registry
+            .all()
+            .iter()
+            .filter_map(|namespace| namespace.usage(now_ms))
+            .collect()
+    }
+
+    /// Adds a request to a tally of its namespace, where metrics by namespace are on.
+    pub(super) fn tally(
+        &self,
+        name: &NamespaceName,
+        kind: fn(&mut Requests) -> &mut Tally,
+        seconds: f64,
+        is_error: bool,
+    ) {
+        if self.shared.options.per_namespace_metrics
+            && let Some(namespace) = self.registry.get(name)
+        {
+            let (mut activity, now_ms) = (
+                namespace.activity.0.lock(),
+                self.shared.clock.monotonic_ms(),
+            );
+            let mut requests = decayed(*activity, now_ms);
+            requests.recent += 1.0;
+            let tally = kind(&mut requests);
+            tally.count += 1;
+            tally.errors += u64::from(is_error);
+            tally.seconds += seconds;
+            *activity = (requests, now_ms);
+        }
+    }
+}
+
+impl Namespace {
+    fn usage(&self, now_ms: u64) -> Option<Usage> {
+        let view = self.view();
+        let state = &view.state;
+        let sum = |size: fn(&Segment) -> u64| {
+            state
+                .segments
+                .iter()
+                .map(|segment| size(segment))
+                .sum::<u64>()
+        };
+        let rows = view.tail.live_rows + sum(Segment::live_rows);
+        (state.life == Life::Live).then(|| Usage {
+            name: self.name.clone(),
+            rows,
+            vectors: rows * view.schema.vectors().len() as u64,
+            segments: state.segments.len() as u64,
+            wal_bytes: state
+                .blocks
+                .iter()
+                .map(|block| block.bytes + u64::from(block.slots) * HEADER_BYTES as u64)
+                .sum(),
+            document_bytes: sum(|segment| segment.parquet.bytes),
+            index_bytes: sum(|segment| segment.index.bytes),
+            flush_lag_ms: self
+                .waits_since_ms()
+                .map_or(0, |since_ms| now_ms.saturating_sub(since_ms)),
+            requests: self
+                .shared
+                .options
+                .per_namespace_metrics
+                .then(|| decayed(*self.activity.0.lock(), now_ms)),
+        })
+    }
+}

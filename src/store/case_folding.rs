@@ -1,0 +1,92 @@
+//! A bucket for tests that ignores letter case and preserves it, as APFS does by default.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use parking_lot::Mutex;
+
+use super::object::ObjectBucket;
+use super::{Bucket, CreateOutcome, GetOutcome, Listed, StoreError, StoreKind, key};
+
+/// A bucket in memory in which each file and folder keeps the spelling that it was first named by.
+#[derive(Debug)]
+pub(crate) struct CaseFolding {
+    inner: ObjectBucket,
+    kind: StoreKind,
+    spellings: Mutex<BTreeMap<String, String>>,
+}
+
+impl CaseFolding {
+    pub(crate) fn new(kind: StoreKind) -> Self {
+        Self {
+            inner: ObjectBucket::memory(),
+            kind,
+            spellings: Mutex::default(),
+        }
+    }
+
+    fn stored(&self, key: &str) -> String {
+        key.split_inclusive('/')
+            .fold(String::new(), |folder, part| {
+                let path = folder + part;
+                self.spellings
+                    .lock()
+                    .entry(path.to_lowercase())
+                    .or_insert(path)
+                    .clone()
+            })
+    }
+}
+
+#[async_trait]
+impl Bucket for CaseFolding {
+    async fn create(&self, key: &str, bytes: Bytes) -> Result<CreateOutcome, StoreError> {
+        self.inner.create(&self.stored(key), bytes).await
+    }
+
+    async fn put(&self, key: &str, bytes: Bytes) -> Result<(), StoreError> {
+        self.inner.put(&self.stored(key), bytes).await
+    }
+
+    async fn get(&self, key: &str) -> Result<GetOutcome, StoreError> {
+        self.inner.get(&self.stored(key)).await
+    }
+
+    async fn get_range(&self, key: &str, range: Range<u64>) -> Result<GetOutcome, StoreError> {
+        self.inner.get_range(&self.stored(key), range).await
+    }
+
+    async fn list(
+        &self,
+        prefix: &str,
+        after: Option<&str>,
+        limit: Option<usize>,
+    ) -> Result<Vec<Listed>, StoreError> {
+        let (folder, rest) = key::split_prefix(prefix);
+        let mut rows = self
+            .inner
+            .list(&(self.stored(folder) + rest), after, limit)
+            .await?;
+        rows.iter_mut()
+            .for_each(|row| row.key.replace_range(..folder.len(), folder));
+        Ok(rows)
+    }
+
+    async fn delete(&self, key: &str) -> Result<(), StoreError> {
+        self.inner.delete(&self.stored(key)).await
+    }
+
+    fn may_ignore_case(&self) -> bool {
+        true
+    }
+
+    fn kind(&self) -> StoreKind {
+        self.kind
+    }
+
+    fn url(&self) -> &str {
+        self.inner.url()
+    }
+}

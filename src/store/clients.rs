@@ -1,0 +1,176 @@
+//! The `object_store` clients of a store over HTTP, and the credential provider that they share.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use object_store::aws::AmazonS3Builder;
+use object_store::azure::MicrosoftAzureBuilder;
+use object_store::client::{
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
+    ReqwestConnector,
+};
+use object_store::gcp::GoogleCloudStorageBuilder;
+use object_store::list::PaginatedListStore;
+use object_store::{BackoffConfig, ClientOptions, CredentialProvider, ObjectStore, RetryConfig};
+
+use super::StoreOptions;
+use super::provider::{ClientConfig, Provider};
+use super::transport::StoreConnector;
+use crate::error::{Error, ErrorKind, Result};
+
+/// Retries of a request for credentials. A commit is never retried, and must not fail because one refresh did.
+const CREDENTIAL_RETRIES: usize = 2;
+
+/// Headers that the instance metadata services of AWS, Google and Azure require.
+const METADATA_HEADERS: [&str; 3] = [
+    "x-aws-ec2-metadata-token-ttl-seconds",
+    "metadata-flavor",
+    "metadata",
+];
+
+/// The clients of one store.
+pub(super) struct Clients {
+    /// Never repeats a request.
+    pub(super) once: Arc<dyn ObjectStore>,
+    /// Repeats idempotent requests.
+    pub(super) retrying: Arc<dyn ObjectStore>,
+    /// Lists by plain string prefix.
+    pub(super) pages: Arc<dyn PaginatedListStore>,
+}
+
+impl Clients {
+    /// Builds the clients and fetches their credentials. Errors: `invalid_store_url`, `no_credentials`.
+    pub(super) async fn connect(config: &ClientConfig, options: &StoreOptions) -> Result<Self> {
+        let provider = config.provider;
+        let invalid = |error| invalid_settings(provider, &error);
+        let is_disabled =
+            provider == Provider::S3 && options.environment.is_true("AWS_EC2_METADATA_DISABLED");
+        let for_credentials = CredentialConnector {
+            instance_metadata: options.instance_metadata && !is_disabled,
+        };
+        let for_store = StoreConnector {
+            timeout_ms: options.request_timeout_ms,
+        };
+        // The three builders have the same methods and no trait in common.
+        macro_rules! connect {
+            ($builder:ty) => {{
+                let builder = config
+                    .apply(<$builder>::new(), <$builder>::with_config)
+                    .map_err(invalid)?;
+                let source = builder
+                    .clone()
+                    .with_http_connector(for_credentials)
+                    .with_retry(retries(CREDENTIAL_RETRIES));
+                let credentials = Arc::clone(source.build().map_err(invalid)?.credentials());
+                if !config.is_anonymous() {
+                    fetch_credentials(provider, &*credentials).await?;
+                }
+                let builder = builder
+                    .with_credentials(credentials)
+                    .with_http_connector(for_store);
+                let build = |most| {
+                    builder
+                        .clone()
+                        .with_retry(retries(most))
+                        .build()
+                        .map(Arc::new)
+                        .map_err(invalid)
+                };
+                let retrying = build(options.retries_max)?;
+                Self {
+                    once: build(0)?,
+                    pages: retrying.clone(),
+                    retrying,
+                }
+            }};
+        }
+        Ok(match provider {
+            Provider::S3 => connect!(AmazonS3Builder),
+            Provider::Google => connect!(GoogleCloudStorageBuilder),
+            Provider::Azure => connect!(MicrosoftAzureBuilder),
+        })
+    }
+}
+
+/// Fetches credentials once, so that their absence is reported at start and by its name.
+pub(super) async fn fetch_credentials<C>(
+    provider: Provider,
+    source: &dyn CredentialProvider<Credential = C>,
+) -> Result<()> {
+    source.get_credential().await.map(drop).map_err(|error| {
+        // The outer errors repeat the URL, which may hold a token.
+        let cause = innermost(&error);
+        let message = format!(
+            "no credentials for the store ({cause}): {}",
+            provider.credential_sources()
+        );
+        Error::new(ErrorKind::Unavailable, "no_credentials", message)
+    })
+}
+
+fn innermost<'a>(
+    error: &'a (dyn std::error::Error + 'static),
+) -> &'a (dyn std::error::Error + 'static) {
+    error.source().map_or(error, innermost)
+}
+
+/// Describes a builder's error without its text, which may repeat a secret.
+fn invalid_settings(provider: Provider, error: &object_store::Error) -> Error {
+    let cause = match innermost(error).downcast_ref::<std::io::Error>() {
+        Some(error) => format!("the file of the store's credentials cannot be read ({error})"),
+        None => "the store's settings or variables are incomplete or malformed".to_owned(),
+    };
+    Error::new(
+        ErrorKind::InvalidRequest,
+        "invalid_store_url",
+        format!("{cause}: {}", provider.credential_sources()),
+    )
+}
+
+fn retries(most: usize) -> RetryConfig {
+    RetryConfig {
+        backoff: BackoffConfig {
+            init_backoff: Duration::from_millis(50),
+            max_backoff: Duration::from_secs(1),
+            base: 2.0,
+        },
+        max_retries: most,
+        retry_timeout: Duration::from_secs(30),
+    }
+}
+
+/// The connector for requests for credentials.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct CredentialConnector {
+    pub(super) instance_metadata: bool,
+}
+
+impl HttpConnector for CredentialConnector {
+    fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
+        let client = ReqwestConnector::default().connect(options)?;
+        Ok(if self.instance_metadata {
+            client
+        } else {
+            HttpClient::new(MetadataGuard(client))
+        })
+    }
+}
+
+/// A client that sends nothing to an instance metadata service. `object_store` ends each chain of credentials with one.
+#[derive(Debug)]
+struct MetadataGuard(HttpClient);
+
+#[async_trait]
+impl HttpService for MetadataGuard {
+    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        if METADATA_HEADERS
+            .iter()
+            .any(|name| request.headers().contains_key(*name))
+        {
+            let reason = "none are set, and `storage.instance_metadata` is off";
+            return Err(HttpError::new_boxed(HttpErrorKind::Unknown, reason.into()));
+        }
+        self.0.execute(request).await
+    }
+}

@@ -1,0 +1,62 @@
+//! Detection of network file systems, from the mount table of Linux.
+//!
+//! Their clients cache that a name is missing, so a strong read can miss a slot that another machine has written.
+
+use std::path::Path;
+
+const NETWORK: [&str; 8] = [
+    "nfs", "nfs4", "cifs", "smb3", "ceph", "lustre", "afs", "fuse",
+];
+/// FUSE file systems over a disk of the same machine: those of container engines.
+const LOCAL_FUSE: [&str; 2] = ["fuse.fuse-overlayfs", "fuse.grpcfuse"];
+
+/// The type of the network or FUSE file system that an existing directory lies on; `None` for other kinds, and outside of Linux.
+pub fn network_file_system(directory: &Path) -> Option<String> {
+    let mounts = std::fs::read("/proc/self/mounts").ok()?;
+    network_type(
+        &String::from_utf8_lossy(&mounts),
+        &directory.canonicalize().ok()?,
+    )
+    .map(str::to_owned)
+}
+
+fn network_type<'a>(mounts: &'a str, directory: &Path) -> Option<&'a str> {
+    let above = mounts.lines().filter_map(|line| {
+        let mut fields = line.split(' ').skip(1);
+        let (point, kind) = (fields.next()?.replace("\\040", " "), fields.next()?);
+        directory.starts_with(&point).then_some((point.len(), kind))
+    });
+    // Of equal mount points the last one counts, as it does for `max_by_key`.
+    let (_, kind) = above.max_by_key(|(depth, _)| *depth)?;
+    let family = kind.split('.').next()?;
+    (NETWORK.contains(&family) && !LOCAL_FUSE.contains(&kind)).then_some(kind)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn directory_has_the_type_of_the_innermost_and_latest_mount_above_it() {
+        let mounts = "overlay / fuse.fuse-overlayfs rw 0 0\n\
+                      auto /mnt/share autofs rw 0 0\n\
+                      filer:/export /mnt/share nfs4 rw,lookupcache=all 0 0\n\
+                      /dev/sdb /mnt/share/disk ext4 rw 0 0\n\
+                      //filer/team /mnt/our\\040team cifs rw 0 0\n\
+                      s3fs /mnt/bucket fuse.s3fs rw 0 0\n";
+        for (directory, expected) in [
+            ("/var/lib/elacsym", None),
+            ("/mnt/share/data", Some("nfs4")),
+            ("/mnt/share-2", None),
+            ("/mnt/share/disk/data", None),
+            ("/mnt/our team", Some("cifs")),
+            ("/mnt/bucket/data", Some("fuse.s3fs")),
+        ] {
+            assert_eq!(
+                network_type(mounts, Path::new(directory)),
+                expected,
+                "{directory}"
+            );
+        }
+    }
+}

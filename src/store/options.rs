@@ -1,0 +1,63 @@
+//! The options with which a store is opened.
+
+use crate::config::Environment;
+
+/// Settings of a store. Those that are `None` come from `environment`, then from the defaults of the provider.
+#[derive(Clone)]
+pub struct StoreOptions {
+    /// Where an S3-compatible or Azure-compatible server answers, such as `http://127.0.0.1:9000`.
+    pub endpoint: Option<String>,
+    /// S3 region.
+    pub region: Option<String>,
+    /// S3 access key id; for Azure the account name.
+    pub access_key_id: Option<String>,
+    /// S3 secret access key; for Azure the account key.
+    pub secret_access_key: Option<String>,
+    /// Whether plain HTTP is allowed.
+    pub allow_http: bool,
+    /// Longest wait for a reply or its next part, milliseconds; an upload gets a second more for each MiB.
+    pub request_timeout_ms: u64,
+    /// How long making a connection may take, milliseconds.
+    pub connect_timeout_ms: u64,
+    /// How often the client itself repeats an idempotent request; creates are never repeated.
+    pub retries_max: usize,
+    /// The variables of the provider.
+    pub environment: Environment,
+    /// Whether the cloud's instance metadata service is asked where no credentials are set.
+    pub instance_metadata: bool,
+}
+
+impl Default for StoreOptions {
+    fn default() -> Self {
+        Self {
+            endpoint: None,
+            region: None,
+            access_key_id: None,
+            secret_access_key: None,
+            allow_http: false,
+            request_timeout_ms: 30_000,
+            connect_timeout_ms: 5_000,
+            retries_max: 2,
+            environment: Environment::default(),
+            instance_metadata: false,
+        }
+    }
+}
+
+impl std::fmt::Debug for StoreOptions {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let given = |secret: &Option<String>| secret.as_ref().map(|_| "(hidden)");
+        f.debug_struct("StoreOptions")
+            .field("endpoint", &self.endpoint)
+            .field("region", &self.region)
+            .field("access_key_id", &given(&self.access_key_id))
+            .field("secret_access_key", &given(&self.secret_access_key))
+            .field("allow_http", &self.allow_http)
+            .field("request_timeout_ms", &self.request_timeout_ms)
+            .field("connect_timeout_ms", &self.connect_timeout_ms)
+            .field("retries_max", &self.retries_max)
+            .field("environment", &self.environment)
+            .field("instance_metadata", &self.instance_metadata)
+            .finish()
+    }
+}

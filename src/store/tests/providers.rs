@@ -1,0 +1,173 @@
+//! Settings against the variables of providers, and requests for credentials.
+
+use async_trait::async_trait;
+use object_store::client::{HttpConnector, HttpRequestBody};
+use object_store::{ClientOptions, CredentialProvider};
+
+use super::super::StoreOptions;
+use super::super::clients::{CredentialConnector, fetch_credentials};
+use super::super::open::{location, provide_tls};
+use super::super::provider::{ClientConfig, Provider};
+use super::opening::{keyed, serve};
+
+fn with(variables: &[(&str, &str)], options: StoreOptions) -> StoreOptions {
+    StoreOptions {
+        environment: variables.iter().copied().collect(),
+        ..options
+    }
+}
+
+#[test]
+fn endpoint_of_the_settings_wins_over_every_variable_and_shows_no_secret() {
+    for (url, variable) in [
+        ("s3://b", "AWS_ENDPOINT_URL_S3"),
+        ("s3://b", "AWS_ENDPOINT_URL"),
+        ("s3://b", "AWS_ENDPOINT"),
+        ("gs://b", "GOOGLE_BASE_URL"),
+        ("az://b", "AZURE_STORAGE_ENDPOINT"),
+        ("az://b", "AZURE_ENDPOINT"),
+    ] {
+        let variables = [(variable, "https://user:secret@127.0.0.1:2/?sig=secret")];
+        assert_eq!(
+            location(url, &with(&variables, StoreOptions::default())),
+            format!("{url} at https://127.0.0.1:2")
+        );
+        assert_eq!(
+            location(url, &with(&variables, keyed("http://127.0.0.1:1"))),
+            format!("{url} at http://127.0.0.1:1")
+        );
+    }
+}
+
+#[test]
+fn variables_fill_gaps_and_override_nothing() {
+    use Provider::{Azure, Google, S3};
+    for (provider, variable, option, expected) in [
+        (S3, "AWS_PROXY_URL", "proxy_url", Some("x")),
+        (
+            Google,
+            "GOOGLE_PROXY_CA_CERTIFICATE",
+            "proxy_ca_certificate",
+            Some("x"),
+        ),
+        (Azure, "AWS_PROXY_URL", "proxy_url", None),
+        (S3, "AWS_REGION", "aws_region", Some("us-east-1")),
+        (S3, "AWS_BUCKET_NAME", "aws_bucket", Some("b")),
+        (S3, "AWS_ACCESS_KEY_ID", "aws_access_key_id", Some("test")),
+        (S3, "AWS_SESSION_TOKEN", "aws_session_token", None),
+        (S3, "AWS_TOKEN", "aws_session_token", None),
+        (S3, "AWS_CONDITIONAL_PUT", "aws_conditional_put", None),
+        (S3, "AWS_ALLOW_HTTP", "allow_http", Some("true")),
+        (Google, "GOOGLE_TIMEOUT", "timeout", Some("30000ms")),
+        (
+            Azure,
+            "AZURE_STORAGE_TOKEN",
+            "azure_credential_type",
+            Some("access_key"),
+        ),
+        (
+            Azure,
+            "AZURE_STORAGE_MASTER_KEY",
+            "azure_storage_account_key",
+            Some("test"),
+        ),
+        (
+            Azure,
+            "AZURE_STORAGE_USE_EMULATOR",
+            "azure_storage_use_emulator",
+            None,
+        ),
+    ] {
+        let config = ClientConfig::new(
+            provider,
+            "b",
+            &with(&[(variable, "x")], keyed("http://127.0.0.1:1")),
+        );
+        assert_eq!(config.get(option), expected, "{variable}");
+    }
+}
+
+#[test]
+fn session_token_stays_with_its_own_key() {
+    for (in_settings, in_environment, is_kept) in [
+        ("ASIA1", "ASIA1", true),
+        ("ASIA1", "", true),
+        ("ASIA1", "ASIA2", false),
+    ] {
+        let options = StoreOptions {
+            access_key_id: Some(in_settings.to_owned()),
+            ..keyed("http://127.0.0.1:1")
+        };
+        let options = with(
+            &[
+                ("AWS_ACCESS_KEY_ID", in_environment),
+                ("AWS_SESSION_TOKEN", "t"),
+            ],
+            options,
+        );
+        assert_eq!(
+            ClientConfig::new(Provider::S3, "b", &options)
+                .get("aws_session_token")
+                .is_some(),
+            is_kept
+        );
+    }
+}
+
+/// A source of credentials that asks a mock on loopback, with one header.
+#[derive(Debug)]
+struct Mock(CredentialConnector, &'static str);
+
+#[async_trait]
+impl CredentialProvider for Mock {
+    type Credential = ();
+
+    async fn get_credential(&self) -> object_store::Result<std::sync::Arc<()>> {
+        let url = serve(vec!["HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n"]);
+        let request = http::Request::get(url)
+            .header(self.1, "1")
+            .body(HttpRequestBody::empty());
+        let client = self
+            .0
+            .connect(&ClientOptions::new().with_allow_http(true))?;
+        let answer = client.execute(request.expect("a request")).await;
+        answer
+            .map(|_| ().into())
+            .map_err(|error| object_store::Error::Generic {
+                store: "mock",
+                source: error.into(),
+            })
+    }
+}
+
+#[tokio::test]
+async fn instance_metadata_is_asked_only_where_allowed_and_the_error_names_the_way_out() {
+    provide_tls();
+    let fetch = async |instance_metadata, header| {
+        fetch_credentials(
+            Provider::S3,
+            &Mock(CredentialConnector { instance_metadata }, header),
+        )
+        .await
+    };
+    for header in [
+        "X-aws-ec2-metadata-token-ttl-seconds",
+        "Metadata-Flavor",
+        "Metadata",
+    ] {
+        fetch(true, header).await.expect("allowed");
+        let error = fetch(false, header).await.expect_err("not allowed");
+        let names = [
+            "no credentials",
+            "storage.instance_metadata",
+            "storage.access_key_id",
+        ];
+        assert!(
+            names.iter().all(|name| error.message().contains(name)),
+            "{error}"
+        );
+    }
+    fetch(false, "Accept")
+        .await
+        .expect("a token service is no metadata service");
+}

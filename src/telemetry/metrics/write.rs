@@ -1,0 +1,78 @@
+//! Metrics of write requests and their rows.
+
+use prometheus::{Histogram, IntCounter};
+
+use super::{Registrar, SECONDS_BUCKETS};
+use crate::error::Result;
+use crate::types::document::WriteOutcome;
+
+/// Write requests and their rows.
+#[derive(Debug)]
+pub struct WriteMetrics {
+    upserts: IntCounter,
+    deletes: IntCounter,
+    upsert_seconds: Histogram,
+    rows: [IntCounter; 3],
+    batches: [IntCounter; 3],
+}
+
+impl WriteMetrics {
+    pub(super) fn new(registrar: &mut Registrar) -> Result<Self> {
+        let rows = registrar.counters(
+            "elacsym_written_rows_total",
+            "Rows of acknowledged writes, by operation.",
+            &["operation"],
+        )?;
+        let batches = registrar.counters(
+            "elacsym_batch_operations_total",
+            "Write requests and bulk loads, by result.",
+            &["result"],
+        )?;
+        Ok(Self {
+            upserts: registrar
+                .counter("elacsym_upserts_total", "Acknowledged writes with upserts.")?,
+            deletes: registrar
+                .counter("elacsym_deletes_total", "Acknowledged writes with deletes.")?,
+            upsert_seconds: registrar.histogram(
+                "elacsym_upsert_duration_seconds",
+                "Time until a write with upserts was durable.",
+                &SECONDS_BUCKETS,
+            )?,
+            rows: ["upsert", "patch", "delete"]
+                .map(|operation| rows.with_label_values(&[operation])),
+            batches: ["ok", "refused", "failed"].map(|result| batches.with_label_values(&[result])),
+        })
+    }
+
+    /// Records an acknowledged write.
+    pub fn observe(&self, outcome: &WriteOutcome, seconds: f64) {
+        if outcome.rows_upserted.is_some() {
+            self.upserts.inc();
+            self.upsert_seconds.observe(seconds);
+        }
+        self.deletes
+            .inc_by(u64::from(outcome.rows_deleted.is_some()));
+        self.count_rows(outcome);
+    }
+
+    /// Counts the rows of a commit.
+    pub fn count_rows(&self, outcome: &WriteOutcome) {
+        for (counter, rows) in self.rows.iter().zip([
+            outcome.rows_upserted,
+            outcome.rows_patched,
+            outcome.rows_deleted,
+        ]) {
+            counter.inc_by(rows.unwrap_or(0));
+        }
+    }
+
+    /// Counts a write request or a bulk load by the HTTP status of its answer.
+    pub fn count_batch(&self, status: u16) {
+        let [ok, refused, failed] = &self.batches;
+        match status {
+            ..400 => ok.inc(),
+            400..500 => refused.inc(),
+            500.. => failed.inc(),
+        }
+    }
+}

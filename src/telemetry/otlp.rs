@@ -1,0 +1,180 @@
+//! The export of spans over OTLP, configured by the `OTEL_*` variables.
+//!
+//! Spans pass through a bounded queue to a thread of the SDK. A collector that is slow or gone costs spans, never requests.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use opentelemetry::trace::{Link, SpanKind, TraceContextExt, TraceId, TracerProvider};
+use opentelemetry::{Context, KeyValue};
+use opentelemetry_otlp::tonic_types::transport::ClientTlsConfig;
+use opentelemetry_otlp::{Protocol, WithExportConfig, WithTonicConfig};
+use opentelemetry_sdk::Resource;
+use opentelemetry_sdk::error::OTelSdkResult;
+use opentelemetry_sdk::resource::{EnvResourceDetector, TelemetryResourceDetector};
+use opentelemetry_sdk::trace::{
+    Config, Sampler, SamplingResult, SdkTracerProvider, ShouldSample, SpanData, SpanExporter,
+};
+use tokio::runtime::Handle;
+
+use super::metrics::TraceMetrics;
+use super::trace::TRACER;
+use crate::config::Environment;
+
+/// Longest wait for the last spans at shutdown.
+const SHUTDOWN: Duration = Duration::from_secs(2);
+
+/// A running export, which sends its last spans when it is dropped.
+#[derive(Debug)]
+pub struct Export(SdkTracerProvider);
+
+impl Export {
+    /// Turns tracing on where the variables ask for it. Variables that cannot be used are logged, and leave it off.
+    ///
+    /// Needs a multi-threaded runtime, and a TLS provider.
+    pub fn start(environment: &Environment, metrics: &TraceMetrics) -> Option<Self> {
+        let is_wanted = match environment.get("OTEL_TRACES_EXPORTER") {
+            Some(names) => names
+                .split(',')
+                .any(|name| name.trim().eq_ignore_ascii_case("otlp")),
+            None => option(environment, "ENDPOINT").is_some(),
+        };
+        if !is_wanted || environment.is_true("OTEL_SDK_DISABLED") {
+            return None;
+        }
+        let otlp = exporter(environment)
+            .inspect_err(|error| tracing::warn!(error, "serving without traces"))
+            .ok()?;
+        let exporter = Exporter {
+            otlp,
+            runtime: Handle::current(),
+            metrics: metrics.clone(),
+            is_failing: AtomicBool::new(false),
+        };
+        let provider = SdkTracerProvider::builder()
+            .with_resource(resource(environment))
+            .with_sampler(LinkSampler(Config::default().sampler))
+            .with_batch_exporter(exporter)
+            .build();
+        TRACER.set(provider.tracer("elacsym")).ok()?;
+        Some(Self(provider))
+    }
+}
+
+impl Drop for Export {
+    fn drop(&mut self) {
+        if let Err(error) = self.0.shutdown_with_timeout(SHUTDOWN) {
+            tracing::warn!(%error, "last spans were not exported");
+        }
+    }
+}
+
+/// An option of the exporter; that for traces wins over that for all signals.
+fn option<'a>(environment: &'a Environment, name: &str) -> Option<&'a str> {
+    ["TRACES_", ""]
+        .iter()
+        .find_map(|signal| environment.get(&format!("OTEL_EXPORTER_OTLP_{signal}{name}")))
+}
+
+fn exporter(environment: &Environment) -> Result<opentelemetry_otlp::SpanExporter, String> {
+    let builder = opentelemetry_otlp::SpanExporter::builder();
+    let built = match &*option(environment, "PROTOCOL")
+        .unwrap_or("http/protobuf")
+        .to_ascii_lowercase()
+    {
+        "http/protobuf" => builder
+            .with_http()
+            .with_protocol(Protocol::HttpBinary)
+            .build(),
+        "grpc" => {
+            let builder = builder.with_tonic().with_protocol(Protocol::Grpc);
+            match option(environment, "ENDPOINT")
+                .is_none_or(|endpoint| endpoint.starts_with("http://"))
+            {
+                true => builder.build(),
+                // The exporter's default trusts no certificate.
+                false => builder
+                    .with_tls_config(ClientTlsConfig::new().with_enabled_roots())
+                    .build(),
+            }
+        }
+        other => {
+            return Err(format!(
+                "OTEL_EXPORTER_OTLP_PROTOCOL: expected `http/protobuf` or `grpc`, found `{other}`"
+            ));
+        }
+    };
+    built.map_err(|error| error.to_string())
+}
+
+fn resource(environment: &Environment) -> Resource {
+    let name = environment
+        .get("OTEL_SERVICE_NAME")
+        .map(|name| KeyValue::new("service.name", name.to_owned()));
+    Resource::builder_empty()
+        .with_service_name("elacsym")
+        .with_attribute(KeyValue::new("service.version", env!("CARGO_PKG_VERSION")))
+        .with_detectors(&[
+            Box::new(TelemetryResourceDetector),
+            Box::new(EnvResourceDetector::new()),
+        ])
+        .with_attributes(name)
+        .build()
+}
+
+/// A sampler that keeps the flushes and merges of sampled writes, whole, and leaves all else to the configured one.
+#[derive(Debug, Clone)]
+struct LinkSampler(Box<dyn ShouldSample>);
+
+impl ShouldSample for LinkSampler {
+    fn should_sample(
+        &self,
+        parent: Option<&Context>,
+        trace: TraceId,
+        name: &str,
+        kind: &SpanKind,
+        attributes: &[KeyValue],
+        links: &[Link],
+    ) -> SamplingResult {
+        let is_below_sampled = *kind != SpanKind::Server
+            && parent.is_some_and(|parent| parent.span().span_context().is_sampled());
+        let sampler: &dyn ShouldSample = if is_below_sampled || !links.is_empty() {
+            &Sampler::AlwaysOn
+        } else {
+            &*self.0
+        };
+        sampler.should_sample(parent, trace, name, kind, attributes, links)
+    }
+}
+
+/// The OTLP exporter with counters, and one log line for each outage.
+#[derive(Debug)]
+struct Exporter {
+    otlp: opentelemetry_otlp::SpanExporter,
+    runtime: Handle,
+    metrics: TraceMetrics,
+    is_failing: AtomicBool,
+}
+
+impl SpanExporter for Exporter {
+    async fn export(&self, batch: Vec<SpanData>) -> OTelSdkResult {
+        let n_spans = batch.len() as u64;
+        // The SDK's thread has no runtime for sockets and timers.
+        let exported = self.runtime.block_on(self.otlp.export(batch));
+        let was_failing = self.is_failing.swap(exported.is_err(), Ordering::Relaxed);
+        match exported {
+            Ok(()) => self.metrics.exported.inc_by(n_spans),
+            Err(error) => {
+                self.metrics.failed.inc_by(n_spans);
+                if !was_failing {
+                    tracing::warn!(%error, "spans are dropped until the collector answers");
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn set_resource(&mut self, resource: &Resource) {
+        self.otlp.set_resource(resource);
+    }
+}

@@ -1,0 +1,213 @@
+//! Spans: the operations of a request, and the links from writes to their commit, flush and merge.
+//!
+//! A [`Span`] of a request that is not sampled is empty, and costs a branch. The current span travels with a future through
+//! [`Span::scope`]; a spawned task starts without one.
+
+use std::collections::VecDeque;
+use std::fmt::Display;
+use std::sync::OnceLock;
+
+use futures::future::Either;
+use http::HeaderMap;
+use opentelemetry::context::{FutureExt, WithContext};
+use opentelemetry::propagation::TextMapPropagator;
+use opentelemetry::trace::{
+    Link, Span as _, SpanBuilder, SpanContext, SpanKind, SpanRef, Status, TraceContextExt,
+};
+use opentelemetry::{Context, KeyValue};
+use opentelemetry_http::{HeaderExtractor, HeaderInjector};
+use opentelemetry_sdk::propagation::TraceContextPropagator;
+use opentelemetry_sdk::trace::SdkTracer;
+use parking_lot::Mutex;
+
+/// Most spans that wait for one flush or merge to link to them.
+const LINKS_MAX: usize = 64;
+
+/// The tracer of the process; unset while tracing is off.
+pub(super) static TRACER: OnceLock<SdkTracer> = OnceLock::new();
+
+/// A handle of a span, which ends when the last handle is dropped.
+#[derive(Debug, Clone, Default)]
+pub struct Span(Option<Context>);
+
+impl Span {
+    /// Starts the span of a request, below the one that its `traceparent` names.
+    pub fn server(route: &'static str, headers: &HeaderMap) -> Self {
+        Self::start(|| {
+            let parent = match headers.contains_key("traceparent") {
+                true => TraceContextPropagator::new().extract(&HeaderExtractor(headers)),
+                false => Context::new(),
+            };
+            (
+                SpanBuilder::from_name(route).with_kind(SpanKind::Server),
+                parent,
+            )
+        })
+    }
+
+    /// Starts the span of a flush or a merge, which is sampled if it has links. Outside of a request it begins a trace.
+    pub fn job(name: &'static str, links: Vec<Link>) -> Self {
+        Self::start(|| {
+            let parent = Self::current()
+                .0
+                .filter(|parent| links.is_empty() || is_sampled(parent));
+            (
+                SpanBuilder::from_name(name).with_links(links),
+                parent.unwrap_or_default(),
+            )
+        })
+    }
+
+    /// Starts the span of work that several requests share: a child of the first that is sampled, linked with the others.
+    pub fn shared<'a>(name: &'static str, requests: impl Iterator<Item = &'a Self>) -> Self {
+        let mut sampled = requests
+            .filter_map(|request| request.0.as_ref())
+            .filter(|request| is_sampled(request));
+        let Some(first) = sampled.next() else {
+            return Self::default();
+        };
+        let shared = Self::start(|| (SpanBuilder::from_name(name), first.clone()));
+        shared.record(|shared| {
+            for other in sampled.map(Context::span) {
+                shared.add_link(other.span_context().clone(), Vec::new());
+                other.add_link(shared.span_context().clone(), Vec::new());
+            }
+        });
+        shared
+    }
+
+    /// Starts a child of the current span.
+    #[inline]
+    pub fn child(name: &'static str) -> Self {
+        Self::below_current(name, SpanKind::Internal)
+    }
+
+    /// Starts a child of the current span for a request to another service.
+    #[inline]
+    pub fn client(name: &'static str) -> Self {
+        Self::below_current(name, SpanKind::Client)
+    }
+
+    /// The current span, for a task or a queue.
+    pub fn current() -> Self {
+        Self(
+            TRACER
+                .get()
+                .map(|_| Context::current())
+                .filter(Context::has_active_span),
+        )
+    }
+
+    #[inline]
+    fn below_current(name: &'static str, kind: SpanKind) -> Self {
+        match TRACER.get().is_some() && Context::map_current(is_sampled) {
+            true => Self::start(|| {
+                (
+                    SpanBuilder::from_name(name).with_kind(kind),
+                    Context::current(),
+                )
+            }),
+            false => Self::default(),
+        }
+    }
+
+    fn start(describe: impl FnOnce() -> (SpanBuilder, Context)) -> Self {
+        let Some(tracer) = TRACER.get() else {
+            return Self::default();
+        };
+        let (builder, parent) = describe();
+        let span = builder.start_with_context(tracer, &parent);
+        // A caller's trace is passed on and logged even where it is not sampled.
+        Self((span.is_recording() || parent.has_active_span()).then(|| parent.with_span(span)))
+    }
+
+    /// Makes this the current span while a future is polled. Large futures are best passed pinned.
+    #[inline]
+    pub fn scope<F: Future>(&self, future: F) -> Either<F, WithContext<F>> {
+        match &self.0 {
+            None => Either::Left(future),
+            Some(context) => Either::Right(future.with_context(context.clone())),
+        }
+    }
+
+    /// Sets an attribute of text.
+    #[inline]
+    pub fn text(&self, key: &'static str, value: impl Display) -> &Self {
+        self.record(|span| span.set_attribute(KeyValue::new(key, value.to_string())))
+    }
+
+    /// Sets an attribute that is a number.
+    #[inline]
+    pub fn number(&self, key: &'static str, value: impl TryInto<i64>) -> &Self {
+        self.record(|span| {
+            span.set_attribute(KeyValue::new(key, value.try_into().unwrap_or(i64::MAX)))
+        })
+    }
+
+    /// Changes its name.
+    pub fn rename(&self, name: impl Display) -> &Self {
+        self.record(|span| span.update_name(name.to_string()))
+    }
+
+    /// Marks it as failed. Takes a code and no message, which may quote a document.
+    pub fn fail(&self, code: &'static str) -> &Self {
+        self.text("error.type", code)
+            .record(|span| span.set_status(Status::error(code)))
+    }
+
+    /// The id of its trace, for log lines.
+    pub fn trace_id(&self) -> Option<String> {
+        Some(
+            self.0
+                .as_ref()?
+                .span()
+                .span_context()
+                .trace_id()
+                .to_string(),
+        )
+    }
+
+    /// Adds `traceparent` and `tracestate` to the headers of an outgoing request.
+    pub fn inject(&self, headers: &mut HeaderMap) {
+        if let Some(context) = &self.0 {
+            TraceContextPropagator::new().inject_context(context, &mut HeaderInjector(headers));
+        }
+    }
+
+    #[inline]
+    fn record(&self, change: impl FnOnce(SpanRef<'_>)) -> &Self {
+        if let Some(context) = self.0.as_ref().filter(|context| is_sampled(context)) {
+            change(context.span());
+        }
+        self
+    }
+}
+
+fn is_sampled(context: &Context) -> bool {
+    context.has_active_span() && context.span().span_context().is_sampled()
+}
+
+/// The latest sampled spans that later work is to link to, each under its position in the log.
+#[derive(Debug, Default)]
+pub struct Links(Mutex<VecDeque<(u64, SpanContext)>>);
+
+impl Links {
+    /// Remembers a span.
+    pub fn push(&self, seq: u64, span: &Span) {
+        span.record(|span| {
+            let mut links = self.0.lock();
+            links.truncate(LINKS_MAX - 1);
+            links.push_front((seq, span.span_context().clone()));
+        });
+    }
+
+    /// Links to the spans at some positions.
+    pub fn select(&self, is_covered: impl Fn(u64) -> bool) -> Vec<Link> {
+        let links = self.0.lock();
+        links
+            .iter()
+            .filter(|(seq, _)| is_covered(*seq))
+            .map(|(_, span)| Link::with_context(span.clone()))
+            .collect()
+    }
+}
