@@ -4,14 +4,14 @@
 #   docker build -t elacsym .
 #   docker run -p 127.0.0.1:3000:3000 -e ELACSYM_AUTH__KEY_DIGESTS="$(printf %s KEY | sha256sum | cut -d' ' -f1)" elacsym
 
-FROM rust:1.95-slim-bookworm AS build
+FROM rust:1.95-slim-trixie AS build
 WORKDIR /src
 COPY . .
 RUN cargo build --release --locked --bin elacsym \
     && mkdir -p /out/data /out/cache \
     && cp target/release/elacsym /out/elacsym
 
-FROM gcr.io/distroless/cc-debian12:nonroot
+FROM gcr.io/distroless/cc-debian13:nonroot
 COPY --from=build /out/elacsym /usr/local/bin/elacsym
 COPY --from=build --chown=nonroot:nonroot /out/data /var/lib/elacsym
 COPY --from=build --chown=nonroot:nonroot /out/cache /var/cache/elacsym

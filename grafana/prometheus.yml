@@ -1,6 +1,9 @@
 # Where docker-compose.yml has Prometheus look.
 global:
   scrape_interval: 10s
+  evaluation_interval: 10s
+
+rule_files: [rules.yml]
 
 scrape_configs:
   - job_name: elacsym

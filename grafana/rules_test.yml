@@ -1,0 +1,139 @@
+# Each alert fires for the server `bad` and stays silent for `good`.
+rule_files: [rules.yml]
+group_eval_order: [elacsym-recordings, elacsym-alerts]
+
+tests:
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="elacsym",instance="good"}', values: "1x60"}
+      - {series: 'up{job="elacsym",instance="bad"}', values: "0x60"}
+    alert_rule_test:
+      - alertname: ElacsymDown
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {job: elacsym, instance: bad, severity: critical}
+            exp_annotations:
+              summary: bad does not answer scrapes
+              runbook: docs/operating.md#elacsymdown
+  - interval: 1m
+    input_series:
+      - {series: 'elacsym_http_requests_total{route="/q",status="200",job="elacsym",instance="good"}', values: "0+90x60"}
+      - {series: 'elacsym_http_requests_total{route="/q",status="200",job="elacsym",instance="bad"}', values: "0+90x60"}
+      - {series: 'elacsym_http_requests_total{route="/q",status="503",job="elacsym",instance="good"}', values: "0+1x60"}
+      - {series: 'elacsym_http_requests_total{route="/q",status="503",job="elacsym",instance="bad"}', values: "0+10x60"}
+      - {series: 'elacsym_http_requests_total{route="/q",status="501",job="elacsym",instance="good"}', values: "0+50x60"}
+      - {series: 'elacsym_http_requests_total{route="/q",status="501",job="elacsym",instance="bad"}', values: "0x60"}
+      - {series: 'elacsym_http_requests_total{route="/ready",status="200",job="elacsym",instance="good"}', values: "0x60"}
+      - {series: 'elacsym_http_requests_total{route="/ready",status="200",job="elacsym",instance="bad"}', values: "0+900x60"}
+    alert_rule_test:
+      - alertname: ElacsymErrors
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {job: elacsym, instance: bad, severity: critical}
+            exp_annotations:
+              summary: bad fails more than 5 % of its requests
+              runbook: docs/operating.md#elacsymerrors
+  - interval: 1m
+    input_series:
+      - {series: 'elacsym_query_duration_seconds_bucket{le="1",job="elacsym",instance="good"}', values: "0+100x60"}
+      - {series: 'elacsym_query_duration_seconds_bucket{le="1",job="elacsym",instance="bad"}', values: "0+90x60"}
+      - {series: 'elacsym_query_duration_seconds_bucket{le="5",job="elacsym",instance="good"}', values: "0+100x60"}
+      - {series: 'elacsym_query_duration_seconds_bucket{le="5",job="elacsym",instance="bad"}', values: "0+100x60"}
+      - {series: 'elacsym_query_duration_seconds_bucket{le="+Inf",job="elacsym",instance="good"}', values: "0+100x60"}
+      - {series: 'elacsym_query_duration_seconds_bucket{le="+Inf",job="elacsym",instance="bad"}', values: "0+100x60"}
+    alert_rule_test:
+      - alertname: ElacsymSlowQueries
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {job: elacsym, instance: bad, severity: warning}
+            exp_annotations:
+              summary: bad takes more than 2 s for one query in a hundred
+              runbook: docs/operating.md#elacsymslowqueries
+  - interval: 1m
+    input_series:
+      - {series: 'elacsym_store_requests_total{outcome="missing",job="elacsym",instance="good"}', values: "0+80x60"}
+      - {series: 'elacsym_store_requests_total{outcome="missing",job="elacsym",instance="bad"}', values: "0+80x60"}
+      - {series: 'elacsym_store_requests_total{outcome="failed",job="elacsym",instance="good"}', values: "0+1x60"}
+      - {series: 'elacsym_store_requests_total{outcome="failed",job="elacsym",instance="bad"}', values: "0+20x60"}
+    alert_rule_test:
+      - alertname: ElacsymStoreErrors
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {job: elacsym, instance: bad, severity: warning}
+            exp_annotations:
+              summary: bad gets errors for more than 10 % of its store requests
+              runbook: docs/operating.md#elacsymstoreerrors
+  - interval: 1m
+    input_series:
+      - {series: 'elacsym_wal_unknown_outcomes_total{job="elacsym",instance="good"}', values: "0x50 1x9"}
+      - {series: 'elacsym_wal_unknown_outcomes_total{job="elacsym",instance="bad"}', values: "0+1x60"}
+    alert_rule_test:
+      - alertname: ElacsymUnknownOutcomes
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {job: elacsym, instance: bad, severity: warning}
+            exp_annotations:
+              summary: bad cannot tell whether some writes were committed
+              runbook: docs/operating.md#elacsymunknownoutcomes
+  - interval: 1m
+    input_series:
+      - {series: 'elacsym_flush_failures_total{job="elacsym",instance="good"}', values: "0x50 1x9"}
+      - {series: 'elacsym_flush_failures_total{job="elacsym",instance="bad"}', values: "0+1x60"}
+    alert_rule_test:
+      - alertname: ElacsymFlushFailures
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {job: elacsym, instance: bad, severity: warning}
+            exp_annotations:
+              summary: bad keeps failing to flush
+              runbook: docs/operating.md#elacsymflushfailures
+  - interval: 1m
+    input_series:
+      - {series: 'elacsym_compaction_debt_bytes{job="elacsym",instance="good"}', values: "0x40 9000000000x19"}
+      - {series: 'elacsym_compaction_debt_bytes{job="elacsym",instance="bad"}', values: "5000000000x60"}
+    alert_rule_test:
+      - alertname: ElacsymCompactionBacklog
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {job: elacsym, instance: bad, severity: warning}
+            exp_annotations:
+              summary: bad has more than 4 GB waiting to be merged
+              runbook: docs/operating.md#elacsymcompactionbacklog
+  - interval: 1m
+    input_series:
+      - {series: 'elacsym_recall_ratio_sum{job="elacsym",instance="good"}', values: "0+9.8x60"}
+      - {series: 'elacsym_recall_ratio_sum{job="elacsym",instance="bad"}', values: "0+8x60"}
+      - {series: 'elacsym_recall_ratio_count{job="elacsym",instance="good"}', values: "0+10x60"}
+      - {series: 'elacsym_recall_ratio_count{job="elacsym",instance="bad"}', values: "0+10x60"}
+    alert_rule_test:
+      - alertname: ElacsymLowRecall
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {job: elacsym, instance: bad, severity: warning}
+            exp_annotations:
+              summary: bad finds less than 90 % of the nearest vectors
+              runbook: docs/operating.md#elacsymlowrecall
+  - interval: 1m
+    input_series:
+      - {series: 'elacsym_quarantined_objects_total{job="elacsym",instance="good"}', values: "0x60"}
+      - {series: 'elacsym_quarantined_objects_total{job="elacsym",instance="bad"}', values: "1x60"}
+    alert_rule_test:
+      - alertname: ElacsymDamagedObjects
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {job: elacsym, instance: bad, severity: critical}
+            exp_annotations:
+              summary: bad has found damaged or missing objects
+              runbook: docs/operating.md#elacsymdamagedobjects
+  - interval: 1m
+    input_series:
+      - {series: 'elacsym_divergence_alarms_total{job="elacsym",instance="good"}', values: "0x60"}
+      - {series: 'elacsym_divergence_alarms_total{job="elacsym",instance="bad"}', values: "1x60"}
+    alert_rule_test:
+      - alertname: ElacsymDivergence
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {job: elacsym, instance: bad, severity: critical}
+            exp_annotations:
+              summary: bad has found two different states at one log position
+              runbook: docs/operating.md#elacsymdivergence
