@@ -1,0 +1,123 @@
+"""The cost of tracing in throughput: python3 benches/tracing.py SERVER [TRIALS]
+
+Four servers answer the same strong vector query over 16 connections, in short bursts in random order: one without
+tracing, a second without as a control, one that samples 1 % and one that samples all. Each trial starts new processes.
+Printed: the change against the first server, as the mean of the trials and two standard errors.
+"""
+
+import base64
+import contextlib
+import json
+import random
+import socket
+import statistics
+import struct
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+RATIOS = {"off": None, "off, control": None, "1 % sampled": 0.01, "all sampled": 1.0}
+ROWS, DIMS, CONNECTIONS = 20_000, 128, 16
+# A burst lasts some milliseconds, in which the speed of a shared machine hardly drifts.
+BURSTS, ROUNDS = 250, 5
+
+
+class Sink(BaseHTTPRequestHandler):
+    """A collector that discards all spans."""
+
+    protocol_version = "HTTP/1.1"
+
+    def do_POST(self) -> None:
+        self.rfile.read(int(self.headers["content-length"]))
+        self.wfile.write(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n")
+
+
+def request(path: str, body: object) -> bytes:
+    text = json.dumps(body)
+    return f"POST {path} HTTP/1.1\r\nhost: localhost\r\ncontent-length: {len(text)}\r\n\r\n{text}".encode()
+
+
+def vector(row: int) -> str:
+    centre, noise = random.Random(row % 200), random.Random(ROWS + row)
+    return base64.b64encode(struct.pack(f"<{DIMS}f", *(centre.random() + noise.random() for _ in range(DIMS)))).decode()
+
+
+class Server:
+    """A server process and connections to it."""
+
+    def __init__(self, stack: contextlib.ExitStack, bucket: str, environment: dict[str, str]) -> None:
+        command = [sys.argv[1], "serve", "--listen", "127.0.0.1:0", "--storage-url", bucket, "--set", "log.level=warn"]
+        self.process = stack.enter_context(subprocess.Popen(command, env=environment, stdout=subprocess.PIPE))
+        stack.callback(self.process.terminate)
+        assert self.process.stdout
+        address = ("127.0.0.1", int(self.process.stdout.readline().rsplit(b":")[-1]))
+        self.connections = [stack.enter_context(socket.create_connection(address)) for _ in range(CONNECTIONS)]
+
+    def ask(self, requests: list[bytes], rounds: int = 1) -> float:
+        """Sends each request on its own connection, so many times; returns the seconds that took."""
+        began = time.perf_counter()
+        for _ in range(rounds):
+            for connection, sent in zip(self.connections, requests, strict=False):
+                connection.sendall(sent)
+            for connection in self.connections[: len(requests)]:
+                answer = connection.recv(1 << 16)
+                assert answer.startswith(b"HTTP/1.1 200") and answer.endswith(b"}"), answer
+        return time.perf_counter() - began
+
+    def cpu_seconds(self) -> float:
+        # The clock that clock_getcpuclockid(3) names: all threads, the exporter's included.
+        return time.clock_gettime(~self.process.pid << 3 | 2)
+
+
+def trial(bucket: str, collector: str, names: list[str]) -> dict[str, tuple[float, float]]:
+    """Returns the wall time and the CPU time of each server for the same queries."""
+    queries = [
+        request("/v2/namespaces/b/query", {"rank_by": ["vector", "ANN", vector(ROWS + n)], "limit": 10})
+        for n in range(CONNECTIONS)
+    ]
+    tracing = {"OTEL_EXPORTER_OTLP_ENDPOINT": collector, "OTEL_TRACES_SAMPLER": "parentbased_traceidratio"}
+    with contextlib.ExitStack() as stack:
+        servers = {
+            name: Server(
+                stack, bucket, tracing | {"OTEL_TRACES_SAMPLER_ARG": str(RATIOS[name])} if RATIOS[name] else {}
+            )
+            for name in random.sample(names, len(names))
+        }
+        for server in [*servers.values()] * 2:
+            server.ask(queries, 150)
+        wall, cpu = dict.fromkeys(names, 0.0), {name: server.cpu_seconds() for name, server in servers.items()}
+        for _ in range(BURSTS):
+            for name in random.sample(names, len(names)):
+                wall[name] += servers[name].ask(queries, ROUNDS)
+        return {name: (wall[name], server.cpu_seconds() - cpu[name]) for name, server in servers.items()}
+
+
+def change(ratios: list[float]) -> str:
+    return f"{100 * (statistics.mean(ratios) - 1):+6.2f} % +- {200 * statistics.stdev(ratios) / len(ratios) ** 0.5:.2f}"
+
+
+def main() -> None:
+    with tempfile.TemporaryDirectory() as bucket, ThreadingHTTPServer(("127.0.0.1", 0), Sink) as sink:
+        threading.Thread(target=sink.serve_forever, daemon=True).start()
+        with contextlib.ExitStack() as stack:
+            server, rows = Server(stack, bucket, {}), [{"id": row, "vector": vector(row)} for row in range(ROWS)]
+            server.ask([request("/v2/namespaces/b", {"upsert_rows": rows, "distance_metric": "euclidean_squared"})])
+            server.ask([request("/v1/namespaces/b/flush", {})])
+        # Sampling everything is timed apart: its exports would disturb the bursts of the others.
+        for names, count in (
+            (["off, control", "1 % sampled"], int(sys.argv[2]) if sys.argv[2:] else 60),
+            (["all sampled"], 3),
+        ):
+            trials = [trial(bucket, f"http://127.0.0.1:{sink.server_port}", ["off", *names]) for _ in range(count)]
+            micros = 1e6 * statistics.mean(times["off"][1] for times in trials) / (BURSTS * ROUNDS * CONNECTIONS)
+            print(f"{'off':<14}{micros:.0f} us of CPU a query")
+            for name in names:
+                wall, cpu = (change([times["off"][at] / times[name][at] for times in trials]) for at in (0, 1))
+                print(f"{name:<14}queries a second {wall}, a second of CPU {cpu}", flush=True)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,202 @@
+"""The services of docker-compose.yml as plain processes, from the same files, under load.
+
+Addresses and paths are moved to loopback and a temporary folder, and Prometheus scrapes ten times as often. The tests'
+collector stands in for Jaeger. Grafana does not run: its queries go to the Prometheus that its data source names.
+"""
+
+import json
+import math
+import re
+import subprocess
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from urllib.parse import urlencode
+
+import pytest
+import yaml
+from collector import Collector
+from processes import BINARY, Processes, Server, eventually, free_address, http
+
+ROOT = Path(__file__).parents[2]
+DASHBOARDS = sorted((ROOT / "grafana/dashboards").glob("*.json"))
+
+
+def read(path):
+    return yaml.safe_load((ROOT / path).read_text())
+
+
+RULES = [rule for group in read("grafana/rules.yml")["groups"] for rule in group["rules"]]
+
+
+def services(processes, environment=None):
+    command = [
+        "docker-compose",
+        "--env-file",
+        "/dev/null",
+        "-f",
+        ROOT / "docker-compose.yml",
+        "config",
+        "--format",
+        "json",
+    ]
+    return json.loads(processes.run(command, environment))["services"]
+
+
+class Stack:
+    def __init__(self, processes, collector):
+        self.processes, self.collector, self.services = processes, collector, services(processes)
+        self.addresses = {
+            name: free_address() for name in ("minio:9000", "minio:9001", "elacsym:3000", "prometheus:9090")
+        }
+        self.addresses["jaeger:4318"] = f"127.0.0.1:{collector.http.server_port}"
+        assert {name.split(":")[0] for name in self.addresses} <= set(self.services)
+        self.start("minio", ["minio"])
+        eventually(lambda: http(f"http://{self.addresses['minio:9000']}/minio/health/cluster")[0] == 200)
+        assert self.start("make-bucket", []).wait(60) == 0
+        image = (ROOT / "Dockerfile").read_text()
+        settings = dict(re.findall(r"(ELACSYM_\w+)=(\S+)", image.split("\nENV ")[1]))
+        self.server = Server(self.start("elacsym", [BINARY, "serve"], settings), key="elacsym-key")
+        _, *check = json.loads(re.search(r"^HEALTHCHECK .* CMD (.*)", image, re.M)[1])
+        assert self.start("elacsym", [BINARY, *check], settings).wait(60) == 0
+        self.start("prometheus", ["prometheus", "--web.listen-address=:9090"])
+        (source,) = read("grafana/provisioning/datasources/prometheus.yml")["datasources"]
+        self.prometheus = self.on_loopback(source["url"], "grafana")
+
+    def on_loopback(self, text, service):
+        """Replaces addresses; one that no service listens on is an error."""
+        return re.sub(
+            r"(?:0\.0\.0\.0|([a-z]*)):(\d{4})\b",
+            lambda found: self.addresses[f"{found[1] or service}:{found[2]}"],
+            text,
+        )
+
+    def start(self, name, program, defaults=None):
+        service = self.services[name]
+        paths = {volume["target"]: self.mount(name, volume) for volume in service.get("volumes", [])}
+
+        def moved(word):
+            flag, equals, value = self.on_loopback(word, name).rpartition("=")
+            return flag + equals + paths.get(value, value)
+
+        command = program + (service.get("entrypoint") or []) + (service.get("command") or [])
+        environment = (defaults or {}) | service.get("environment", {})
+        return self.processes.start(
+            list(map(moved, command)), {key: moved(value) for key, value in environment.items()}
+        )
+
+    def mount(self, name, volume):
+        path = self.processes.folder / name / volume["target"].lstrip("/")
+        path.parent.mkdir(parents=True, exist_ok=True)
+        if volume["type"] == "bind":
+            path.write_text(
+                self.on_loopback(Path(volume["source"]).read_text(), name).replace("interval: 10s", "interval: 1s")
+            )
+        return str(path)
+
+    def series(self, query):
+        """Evaluates a query until it has a number."""
+
+        def numbers():
+            status, text = http(f"{self.prometheus}/api/v1/query?{urlencode({'query': query})}")
+            assert status == 200, f"{query}: {text}"
+            found = [
+                series["metric"]
+                for series in json.loads(text)["data"]["result"]
+                if math.isfinite(float(series["value"][1]))
+            ]
+            assert found, f"no data: {query}"
+            return found
+
+        return eventually(numbers, 120)
+
+
+def load(server, stop):
+    for n in range(3_000, 4_000):
+        server.write(n)
+        server.post("/v2/namespaces/books", {"deletes": [n - 1]})
+        server.operate("compact")
+        server.query(["vector", "ANN", [1]], status=400)
+        for _ in range(100):
+            server.nearest()
+        if stop.is_set():
+            return
+
+
+@pytest.fixture(scope="module")
+def stack(tmp_path_factory):
+    with (
+        Collector() as collector,
+        Processes(tmp_path_factory.mktemp("compose")) as processes,
+        ThreadPoolExecutor() as pool,
+    ):
+        stack, stop = Stack(processes, collector), threading.Event()
+        stack.server.write(*range(3_000))
+        loading = pool.submit(load, stack.server, stop)
+        yield stack
+        stop.set()
+        loading.result()
+
+
+def value_of(variable, stack):
+    """The value that Grafana starts a variable with."""
+    if variable["type"] != "query":
+        return variable["query"]
+    metric, label = re.fullmatch(r"label_values\((\w+), (\w+)\)", variable["query"]).groups()
+    return stack.series(metric)[0][label]
+
+
+@pytest.mark.parametrize("path", DASHBOARDS, ids=lambda path: path.stem)
+def test_every_panel_has_data_and_the_labels_of_its_legend(stack, path):
+    dashboard = json.loads(path.read_text())
+    values = {"__rate_interval": "1m"} | {
+        variable["name"]: value_of(variable, stack) for variable in dashboard["templating"]["list"]
+    }
+    targets = [target for panel in dashboard["panels"] if panel["type"] != "row" for target in panel["targets"]]
+    assert targets
+    for target in targets:
+        for labels in stack.series(re.sub(r"\$(\w+)", lambda found: values[found[1]], target["expr"])):
+            assert set(re.findall(r"{{(\w+)}}", target["legendFormat"])) <= set(labels), target
+
+
+@pytest.mark.parametrize("rule", RULES, ids=lambda rule: rule.get("record") or rule["alert"])
+def test_every_rule_has_data(stack, rule):
+    assert stack.series(rule.get("record") or re.fullmatch(r"(.*) [<>] \S+", rule["expr"])[1])
+
+
+def test_metrics_pass_promtool_and_traces_arrive(stack):
+    stack.series("elacsym_errors_total")
+    subprocess.run(
+        ["promtool", "check", "metrics"], input=http(f"{stack.server.url}/metrics")[1], text=True, check=True
+    )
+    assert eventually(lambda: stack.collector.named("commit"))
+
+
+def test_top_shows_the_load(stack):
+    screen = stack.processes.run([BINARY, "top", "--url", stack.server.url, "-d", "1", "-n", "5"])
+    assert re.search(r"^queries +[1-9][\d.]* +[\d.]+ m?s", screen, re.M), screen
+    assert re.search(r" 3,00\d +\d  books$", screen, re.M), screen
+
+
+def test_every_alert_has_a_passing_test_and_a_runbook(processes):
+    processes.run(["promtool", "test", "rules", ROOT / "grafana/rules_test.yml"])
+    alerts = {rule["alert"]: rule["annotations"]["runbook"] for rule in RULES if "alert" in rule}
+    assert set(alerts) == {
+        case["alertname"] for test in read("grafana/rules_test.yml")["tests"] for case in test["alert_rule_test"]
+    }
+    for page, section in (runbook.split("#") for runbook in alerts.values()):
+        assert f"\n### {section}\n" in (ROOT / page).read_text().lower()
+
+
+def test_grafana_is_given_the_dashboards_where_it_looks_for_them(processes):
+    grafana = services(processes)["grafana"]
+    mounts = {Path(volume["target"]): Path(volume["source"]) for volume in grafana["volumes"]}
+    (provider,) = read(mounts[Path("/etc/grafana/provisioning")] / "dashboards/elacsym.yml")["providers"]
+    home = Path(grafana["environment"]["GF_DASHBOARDS_DEFAULT_HOME_DASHBOARD_PATH"])
+    assert home.parent == Path(provider["options"]["path"])
+    assert mounts[home.parent] / home.name in DASHBOARDS
+
+
+def test_one_variable_chooses_another_store(processes):
+    server = services(processes, {"S3_ENDPOINT": "https://127.0.0.1:1"})["elacsym"]
+    assert server["environment"]["ELACSYM_STORAGE__ENDPOINT"] == "https://127.0.0.1:1"
