@@ -1,7 +1,7 @@
 """The cost of tracing in throughput: python3 benches/tracing.py SERVER [TRIALS]
 
-Four servers answer the same strong vector query over 16 connections, in short bursts in random order: one without
-tracing, a second without as a control, one that samples 1 % and one that samples all. Each trial starts new processes.
+Servers answer the same strong vector queries over 16 connections, in short bursts in random order: one without
+tracing, a second without as a control, and others that sample. Each trial starts new processes.
 Printed: the change against the first server, as the mean of the trials and two standard errors.
 """
 

@@ -1,7 +1,7 @@
 //! The checks of a store before anything is written to it.
 //!
 //! All laws are checked once for each location, which leaves a certificate in the bucket. A copy of the bucket has another
-//! location. Every later start creates the certificate again, which the store must refuse.
+//! location. Over HTTP, every later start creates the certificate again, which the store must refuse.
 
 use std::path::Path;
 
@@ -14,7 +14,9 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::format::path;
 use crate::format::record::{self, StoreRecord};
 use crate::store::local::network_file_system;
-use crate::store::{Attempts, CreateOutcome, StoreError, conformance, create_once, probe};
+use crate::store::{
+    Attempts, CreateOutcome, StoreError, StoreKind, conformance, create_once, probe,
+};
 use crate::types::NamespaceId;
 
 /// Version of the list of laws.
@@ -44,6 +46,8 @@ pub(super) async fn check(parts: &Parts, storage: &StorageSettings) -> Result<()
     let certificate = path::certificate(CONFORMANCE, &parts.location);
     let is_certified = is_in_use && !bucket.get(&certificate).await?.is_missing();
     let checked = match is_certified {
+        // In a directory, put-if-absent is `link(2)`, which no upgrade or proxy can take away.
+        true if bucket.kind() == StoreKind::Local => Ok(()),
         true => check_put_if_absent(parts, &certificate).await,
         false => check_laws(parts).await,
     };

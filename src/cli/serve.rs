@@ -33,7 +33,6 @@ pub(super) fn serve(settings: Settings, with_demo: bool) -> Result<()> {
 
 async fn run(settings: Settings, with_demo: bool) -> Result<()> {
     let parts = wire::parts(&settings).await?;
-    tracing::info!(store = parts.location, "opening the store");
     preflight::check(&parts, &settings.storage).await?;
     store::open::provide_tls();
     let _traces = otlp::Export::start(&settings.environment, &parts.metrics.trace);
@@ -60,6 +59,7 @@ async fn run(settings: Settings, with_demo: bool) -> Result<()> {
     let shutdown = Shutdown::new();
     let signals = listen_for_signals(shutdown.clone())?;
     let app = router(engine::app(&engine, &settings, &parts, &world));
+    tracing::info!(store = parts.location, "serving");
     announce(&format!("listening on http://{address}"));
     if with_demo {
         announce(&demo::queries(&address.to_string()));
