@@ -140,7 +140,10 @@ impl ObjectBucket {
         start_after: Option<&str>,
         limit: Option<usize>,
     ) -> Result<Vec<Listed>, StoreError> {
-        let full = format!("{}{prefix}", self.root);
+        let mut full = format!("{}{prefix}", self.root);
+        // The Azure client drops a blob whose name equals the prefix, taking it for a directory.
+        let is_widened =
+            self.url.starts_with("az://") && !full.ends_with('/') && full.pop().is_some();
         let offset = start_after.map(|after| format!("{}{after}", self.root));
         let mut rows = Vec::new();
         let mut token = None;
@@ -148,7 +151,7 @@ impl ObjectBucket {
             let wanted = limit.map(|limit| limit.saturating_sub(rows.len()).clamp(1, 1_000));
             let options = PaginatedListOptions {
                 offset: offset.clone(),
-                max_keys: wanted,
+                max_keys: wanted.filter(|_| !is_widened),
                 page_token: token,
                 ..PaginatedListOptions::default()
             };

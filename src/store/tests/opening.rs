@@ -1,4 +1,4 @@
-use std::io::{Read, Write};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
 use std::sync::Arc;
 
@@ -302,4 +302,41 @@ async fn range_that_starts_at_the_end_is_empty_however_the_store_says_so() {
             "{status}"
         );
     }
+}
+
+#[tokio::test]
+async fn listing_on_azure_has_the_key_that_equals_its_prefix_and_no_neighbour() {
+    let blobs = ["a/j", "a/k", "a/kk"].map(|name| format!(
+        "<Blob><Name>{name}</Name><Properties><Last-Modified>Sun, 06 Nov 1994 08:49:37 GMT</Last-Modified>\
+         <Content-Length>1</Content-Length><Content-Type>text/plain</Content-Type></Properties></Blob>"
+    ));
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let endpoint = format!("http://{}", listener.local_addr().expect("it is bound"));
+    std::thread::spawn(move || {
+        let (mut stream, _) = listener.accept().expect("a client");
+        let head: Vec<String> = BufReader::new(&stream)
+            .lines()
+            .map_while(Result::ok)
+            .take_while(|line| !line.is_empty())
+            .collect();
+        let prefix = head[0]
+            .split([' ', '?', '&'])
+            .find_map(|pair| pair.strip_prefix("prefix="));
+        let (prefix, blobs) = (
+            prefix.expect("a prefix").replace("%2F", "/"),
+            blobs.concat(),
+        );
+        write!(
+            stream,
+            "HTTP/1.1 200 OK\r\n\r\n<EnumerationResults><Prefix>{prefix}</Prefix><Blobs>{blobs}</Blobs></EnumerationResults>"
+        )
+    });
+    let bucket = open("az://container", &keyed(&endpoint))
+        .await
+        .expect("it opens");
+    let listed = bucket.list("a/k", None, None).await.expect("a listing");
+    assert_eq!(
+        listed.iter().map(|row| &*row.key).collect::<Vec<_>>(),
+        ["a/k", "a/kk"]
+    );
 }
