@@ -1,7 +1,7 @@
 //! The checks of a store before anything is written to it.
 //!
-//! All laws are checked once for each location, which leaves a certificate in the bucket. A copy of the bucket has another
-//! location. Over HTTP, every later start creates the certificate again, which the store must refuse.
+//! All laws are checked when a store is new. Over HTTP they are checked once for each location, which leaves a certificate in the
+//! bucket; a copy of the bucket has another location. Every later start creates the certificate again, which the store must refuse.
 
 use std::path::Path;
 
@@ -43,11 +43,14 @@ pub(super) async fn check(parts: &Parts, storage: &StorageSettings) -> Result<()
         ),
         checked => checked?,
     }
+    // In a directory, put-if-absent is `link(2)`, which works or fails but is never ignored.
+    let needs_certificate = bucket.kind() == StoreKind::Http;
+    if is_in_use && !needs_certificate {
+        return Ok(());
+    }
     let certificate = path::certificate(CONFORMANCE, &parts.location);
     let is_certified = is_in_use && !bucket.get(&certificate).await?.is_missing();
     let checked = match is_certified {
-        // In a directory, put-if-absent is `link(2)`, which no upgrade or proxy can take away.
-        true if bucket.kind() == StoreKind::Local => Ok(()),
         true => check_put_if_absent(parts, &certificate).await,
         false => check_laws(parts).await,
     };
@@ -69,7 +72,7 @@ pub(super) async fn check(parts: &Parts, storage: &StorageSettings) -> Result<()
         // Another node may pass the same test at the same time: either record will do.
         create_once(bucket, path::STORE, Bytes::from(record::encode(&record))).await?;
     }
-    if !is_certified {
+    if needs_certificate && !is_certified {
         create_once(bucket, &certificate, Bytes::new()).await?;
     }
     Ok(())
