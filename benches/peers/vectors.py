@@ -46,7 +46,7 @@ SENT_APART = 1 << 20
 NAMESPACE = "/v2/namespaces/vectors"
 STATS = "/v1/namespaces/vectors/stats"
 # The low-memory settings of docs/operating.md.
-LEAN = {"ELACSYM_BULK__MEMORY_BYTES": str(192 << 20), "MIMALLOC_ALLOW_THP": "0", "MIMALLOC_PURGE_DELAY": "0"}
+LEAN = {"ELACSYM_BULK__MEMORY_BYTES": str(192 << 20), "MIMALLOC_ALLOW_THP": "0", "MIMALLOC_PURGE_DELAY": "10"}
 # Not forked: a child would begin with the memory of this process.
 PROCESSES = multiprocessing.get_context("spawn")
 
