@@ -7,11 +7,12 @@
 FROM rust:1.95-slim-trixie AS build
 WORKDIR /src
 COPY . .
-RUN cargo build --release --locked --bin elacsym \
+# Linked statically, so that the image needs no C library.
+RUN cargo rustc --release --locked --bin elacsym -- -C target-feature=+crt-static \
     && mkdir -p /out/data /out/cache \
     && cp target/release/elacsym /out/elacsym
 
-FROM gcr.io/distroless/cc-debian13:nonroot
+FROM gcr.io/distroless/static-debian13:nonroot
 COPY --from=build /out/elacsym /usr/local/bin/elacsym
 COPY --from=build --chown=nonroot:nonroot /out/data /var/lib/elacsym
 COPY --from=build --chown=nonroot:nonroot /out/cache /var/cache/elacsym
