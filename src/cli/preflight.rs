@@ -54,8 +54,14 @@ pub(super) async fn check(parts: &Parts, storage: &StorageSettings) -> Result<()
         true => check_put_if_absent(parts, &certificate).await,
         false => check_laws(parts).await,
     };
+    // An outage passes, and writes would then go to a store that was never checked.
+    let may_serve = |error: &Error| match error.code() {
+        "store_unavailable" => is_in_use,
+        "unavailable" => is_certified,
+        _ => false,
+    };
     match checked {
-        Err(error) if is_in_use && error.code() == "store_unavailable" => {
+        Err(error) if may_serve(&error) => {
             tracing::warn!(
                 error = error.message(),
                 "store was not checked: run `elacsym doctor` once it takes writes"
@@ -147,11 +153,10 @@ where
                 .await
         {
             let message = format!("store {} takes no writes: {error}", parts.location);
-            return Err(Error::new(
-                ErrorKind::Unavailable,
-                "store_unavailable",
-                message,
-            ));
+            return Err(match error.may_pass() {
+                true => Error::unavailable(message),
+                false => Error::new(ErrorKind::Unavailable, "store_unavailable", message),
+            });
         }
     }
 }
