@@ -20,9 +20,9 @@ use crate::store;
 /// Body that is sent as it is read.
 pub(super) type Parts = Pin<Box<dyn Stream<Item = io::Result<Bytes>> + Send>>;
 
-/// Target of a command: the namespaces of a server, or of a bucket.
+/// Address of a server.
 #[derive(Debug, Args)]
-pub(super) struct TargetArgs {
+pub(super) struct ServerArgs {
     /// Address of the server
     #[arg(
         long,
@@ -31,6 +31,25 @@ pub(super) struct TargetArgs {
         default_value = "http://127.0.0.1:3000"
     )]
     url: String,
+}
+
+impl ServerArgs {
+    /// The address with a scheme, and without a slash at its end.
+    pub(super) fn url(&self) -> String {
+        let scheme = if self.url.contains("://") {
+            ""
+        } else {
+            "http://"
+        };
+        format!("{scheme}{}", self.url.trim_end_matches('/'))
+    }
+}
+
+/// Target of a command: the namespaces of a server, or of a bucket.
+#[derive(Debug, Args)]
+pub(super) struct TargetArgs {
+    #[command(flatten)]
+    server: ServerArgs,
     /// Key for the server
     #[arg(
         long,
@@ -71,7 +90,7 @@ impl Client {
                 http: http.map_err(|error| {
                     Error::internal("cannot make an HTTP client").with_source(error)
                 })?,
-                url: target.url.trim_end_matches('/').to_owned(),
+                url: target.server.url(),
                 key: target.api_key.clone(),
             });
         }

@@ -12,6 +12,7 @@ use clap::Args;
 use console::Term;
 
 use self::scrape::Scrape;
+use super::client::ServerArgs;
 use super::wire;
 use crate::error::{Error, Result};
 use crate::runtime::SystemClock;
@@ -25,14 +26,8 @@ const PAGE_BYTES_MAX: usize = 16 << 20;
 
 #[derive(Debug, Args)]
 pub(super) struct TopArgs {
-    /// Address of the server
-    #[arg(
-        long,
-        value_name = "URL",
-        env = "ELACSYM_URL",
-        default_value = "http://127.0.0.1:3000"
-    )]
-    url: String,
+    #[command(flatten)]
+    server: ServerArgs,
     /// Seconds between two updates
     #[arg(long, short = 'd', value_name = "SECONDS", default_value_t = 2, value_parser = clap::value_parser!(u64).range(1..=3_600))]
     interval: u64,
@@ -47,15 +42,7 @@ pub(super) fn top(args: &TopArgs) -> Result<()> {
     let client = reqwest::Client::builder().timeout(TIMEOUT).build();
     let client =
         client.map_err(|error| Error::internal("cannot make an HTTP client").with_source(error))?;
-    let scheme = if args.url.contains("://") {
-        ""
-    } else {
-        "http://"
-    };
-    let url = format!(
-        "{scheme}{}",
-        args.url.trim_end_matches('/').trim_end_matches("/metrics")
-    );
+    let url = args.server.url().trim_end_matches("/metrics").to_owned();
     let clock = SystemClock::new();
     wire::runtime()?.block_on(async {
         let (mut last, mut last_us) = (fetch(&client, &url).await?, clock.monotonic_us());
