@@ -120,14 +120,6 @@ impl Facts {
         let trace_id = self.span.trace_id();
         match status {
             500 => tracing::error!(request_id, trace_id, route, status, error, "request failed"),
-            501 => tracing::debug!(
-                request_id,
-                trace_id,
-                route,
-                status,
-                error,
-                "request refused"
-            ),
             502.. => tracing::warn!(request_id, trace_id, route, status, error, "request failed"),
             _ => tracing::debug!(
                 request_id,

@@ -109,7 +109,8 @@ pub(super) async fn fetch_credentials<C>(
     })
 }
 
-fn innermost<'a>(
+/// The root cause of an error.
+pub(super) fn innermost<'a>(
     error: &'a (dyn std::error::Error + 'static),
 ) -> &'a (dyn std::error::Error + 'static) {
     error.source().map_or(error, innermost)

@@ -3,7 +3,6 @@
 //! Creates go through a client that never repeats a request, so that `Exists` is never our own first
 //! attempt; everything else through one that repeats what is safe to repeat.
 
-use std::error::Error as _;
 use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
@@ -19,7 +18,7 @@ use object_store::{
     PutPayload,
 };
 
-use super::clients::Clients;
+use super::clients::{Clients, innermost};
 use super::error::NO_PUT_IF_ABSENT;
 use super::transport::Exchange;
 use super::{Bucket, CreateOutcome, Fetched, GetOutcome, Listed, StoreError, StoreKind, key};
@@ -338,11 +337,9 @@ fn selected(key: &str, prefix: &str, start_after: Option<&str>) -> bool {
 /// where the text leaves it out: "error sending request" alone tells nobody what to mend.
 fn describe(error: &ObjectError) -> String {
     let mut text = error.to_string();
-    let causes = std::iter::successors(error.source(), |cause| (**cause).source());
-    if let Some(innermost) = causes.last().map(ToString::to_string)
-        && !text.contains(&innermost)
-    {
-        text = format!("{text}: {innermost}");
+    let cause = innermost(error).to_string();
+    if !text.contains(&cause) {
+        text = format!("{text}: {cause}");
     }
     let one_line = text.split_whitespace().collect::<Vec<_>>().join(" ");
     one_line.chars().take(600).collect()

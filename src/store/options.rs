@@ -5,7 +5,7 @@ use crate::config::Environment;
 /// Settings of a store. Those that are `None` come from `environment`, then from the defaults of the provider.
 #[derive(Clone)]
 pub struct StoreOptions {
-    /// Where an S3-compatible or Azure-compatible server answers, such as `http://127.0.0.1:9000`.
+    /// Endpoint of a compatible server, such as `http://127.0.0.1:9000`.
     pub endpoint: Option<String>,
     /// S3 region.
     pub region: Option<String>,
@@ -17,9 +17,9 @@ pub struct StoreOptions {
     pub allow_http: bool,
     /// Longest wait for a reply or its next part, milliseconds; an upload gets a second more for each MiB.
     pub request_timeout_ms: u64,
-    /// How long making a connection may take, milliseconds.
+    /// Connect timeout, milliseconds.
     pub connect_timeout_ms: u64,
-    /// How often the client itself repeats an idempotent request; creates are never repeated.
+    /// Retries of an idempotent request by the client itself; creates are never repeated.
     pub retries_max: usize,
     /// The variables of the provider.
     pub environment: Environment,

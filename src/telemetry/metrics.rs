@@ -231,8 +231,12 @@ impl WalMetrics {
                 "Write requests that share one commit.",
                 &GROUP_BUCKETS,
             )?,
-replication_lag_seconds: registrar.histogram("elacsym_replication_lag_seconds", "Time from a commit on another server until this one applied it.", &SECONDS_BUCKETS)?,
-lost_slots_total: registrar.counter(
+            replication_lag_seconds: registrar.histogram(
+                "elacsym_replication_lag_seconds",
+                "Time from a commit on another server until this one applied it.",
+                &SECONDS_BUCKETS,
+            )?,
+            lost_slots_total: registrar.counter(
                 "elacsym_wal_lost_slots_total",
                 "Slots that another node took first.",
             )?,

@@ -27,9 +27,19 @@ pub struct QueryMetrics {
 impl QueryMetrics {
     pub(super) fn new(registrar: &mut Registrar) -> Result<Self> {
         Ok(Self {
-requests: registrar.counter("elacsym_queries_total", "Query requests that reached the engine.")?,
-request_seconds: registrar.histogram("elacsym_query_duration_seconds", "Time of a query request in the engine, admission and log check included.", &SECONDS_BUCKETS)?,
-validation_errors_total: registrar.counter("elacsym_query_validation_errors_total", "Query requests that were refused as invalid.")?,
+            requests: registrar.counter(
+                "elacsym_queries_total",
+                "Query requests that reached the engine.",
+            )?,
+            request_seconds: registrar.histogram(
+                "elacsym_query_duration_seconds",
+                "Time of a query request in the engine, admission and log check included.",
+                &SECONDS_BUCKETS,
+            )?,
+            validation_errors_total: registrar.counter(
+                "elacsym_query_validation_errors_total",
+                "Query requests that were refused as invalid.",
+            )?,
             seconds: registrar.histograms(
                 "elacsym_query_seconds",
                 "Time of a query inside the engine, by kind of ranking.",
