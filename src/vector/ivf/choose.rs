@@ -5,6 +5,7 @@ use super::cutoff::{SortKey, partition};
 use super::graph::{Graph, Walk};
 use super::index::Cluster;
 use super::scan::ones;
+use super::stop::StopRule;
 use crate::vector::kernel::{self, distance_squared};
 use crate::vector::rabitq::{BLOCK_ROWS, CodeQuery, ROUNDING, RowCodeBits, scan_bytes, step};
 
@@ -52,6 +53,8 @@ pub(super) struct Limits {
     pub(super) distance: f32,
     /// The number of blocks of centroids, the nearest of all, that they are chosen from.
     pub(super) blocks: usize,
+    /// A stop rule that lowers `distance` rank by rank, and the distance of the k-th nearest row.
+    pub(super) stop: Option<(StopRule, f32)>,
 }
 
 impl Limits {
@@ -61,6 +64,7 @@ impl Limits {
             most,
             distance: f32::INFINITY,
             blocks: usize::MAX,
+            stop: None,
         }
     }
 }
@@ -106,9 +110,10 @@ impl Ranking {
         self.taken.copy_from_slice(clusters);
     }
 
-    /// Most clusters below `limit` that are worth asking for next. A walk resumes at no cost, and the rows found meanwhile may end it early.
-    pub(super) fn step(&self, limit: f32) -> usize {
-        let needs_scan = |walk: &Walk| walk.count_below(limit) > self.walk_max;
+    /// Most clusters below the `limit` of their rank that are worth asking for next. A walk resumes at no cost, and the rows found meanwhile may end it early.
+    pub(super) fn step(&self, limit: impl Fn(usize) -> f32) -> usize {
+        let needs_scan =
+            |walk: &Walk| walk.count_below(limit(self.walk_max.max(1))) > self.walk_max / 2;
         if self.walk.as_ref().is_some_and(needs_scan) {
             return usize::MAX;
         }
@@ -186,7 +191,10 @@ impl Ranking {
                 .map_or(0.0, |_| scorer.lead(clusters.cluster(cluster).spread));
             SortKey::new(estimate.distance - estimate.rounding - lead, cluster as u32)
         };
-        let (mut nearest, mut queue) = (Nearest::new(limits), Vec::with_capacity(2 * BLOCK_ROWS));
+        let (mut nearest, mut queue) = (
+            Nearest::new(limits, self.n_taken),
+            Vec::with_capacity(2 * BLOCK_ROWS),
+        );
         for block in self.blocks(limits) {
             let at = block.number() as usize;
             let codes = &nested.scan[at * block_bytes..][..block_bytes];
@@ -211,7 +219,7 @@ impl Ranking {
             .collect()
     }
 
-    /// Lists the blocks of centroids to scan. Without a distance limit the nearest come first and set a threshold for the rest.
+    /// Lists the blocks of centroids to scan. Without a fixed distance limit the nearest come first and set a threshold for the rest.
     fn blocks(&self, limits: Limits) -> Vec<SortKey> {
         let blocks = self
             .means
@@ -220,7 +228,7 @@ impl Ranking {
             .map(|(mean, block)| SortKey::new(*mean, block));
         let is_open = |block: &SortKey| self.taken[block.number() as usize] != u64::MAX;
         let mut blocks: Vec<SortKey> = blocks.filter(is_open).collect();
-        if limits.distance.is_infinite() {
+        if limits.distance.is_infinite() || limits.stop.is_some_and(|(stop, _)| stop.taper > 0.0) {
             let sorted = blocks.len().min(BLOCKS_SORTED).min(limits.blocks);
             if sorted < blocks.len() {
                 blocks.select_nth_unstable(sorted);
@@ -238,15 +246,28 @@ struct Nearest {
     /// No cluster that is as far is chosen.
     threshold: f32,
     kept: Vec<SortKey>,
+    stop: Option<(StopRule, f32)>,
+    /// Clusters that rank before all of these.
+    n_taken: usize,
+    /// Clusters that were kept when the stop rule was last applied.
+    n_checked: usize,
 }
 
 impl Nearest {
-    fn new(limits: Limits) -> Self {
-        let Limits { most, distance, .. } = limits;
+    fn new(limits: Limits, n_taken: usize) -> Self {
+        let Limits {
+            most,
+            distance,
+            stop,
+            ..
+        } = limits;
         Self {
             most,
             threshold: distance,
             kept: Vec::with_capacity(most + most / 2 + 2 * BLOCK_ROWS),
+            stop,
+            n_taken,
+            n_checked: 0,
         }
     }
 
@@ -259,6 +280,24 @@ impl Nearest {
         if 2 * self.kept.len() > 3 * self.most {
             self.prune();
         }
+        if self.kept.len() > self.n_checked + self.n_checked / 4 + BLOCK_ROWS / 2 {
+            self.apply_stop_rule();
+        }
+    }
+
+    /// Lowers the threshold: a cluster beyond most of those kept ranks after them, and has to be within the limit of that rank.
+    fn apply_stop_rule(&mut self) {
+        if let Some((stop, farthest)) = self.stop.filter(|(stop, _)| stop.taper > 0.0) {
+            let rank = 3 * self.kept.len() / 4;
+            let distance = self.kept.select_nth_unstable(rank).1.distance();
+            self.threshold = self
+                .threshold
+                .min(distance.max(stop.limit(self.n_taken + rank + 1, farthest)));
+            let bound = SortKey::new(self.threshold, u32::MAX);
+            let n_near = partition(&mut self.kept[rank..], |cluster| cluster <= bound);
+            self.kept.truncate(rank + n_near);
+        }
+        self.n_checked = self.kept.len();
     }
 
     fn prune(&mut self) {

@@ -5,8 +5,9 @@ use std::ops::Range;
 use super::graph::Graph;
 use super::index::Cluster;
 use super::outliers;
-use super::reach::Reach;
+use super::reach::{Reach, Taper};
 use super::search::MISSED;
+use super::stop::{self, StopRule};
 use crate::types::DistanceMetric;
 use crate::vector::kernel;
 use crate::vector::rabitq::{BLOCK_ROWS, RowCodeBits, Space, encode_cluster, scan_bytes};
@@ -275,33 +276,37 @@ impl Clusters {
         clusters.max(1).min(self.len())
     }
 
-    /// The margin within which clusters have the nearest `most` of the rows that match, but for a share of `missed`; infinite
-    /// where it was not measured, and under dot product: there it would tell nothing.
-    pub(super) fn margin(&self, most: usize, matching: usize, missed: f64) -> f32 {
+    /// The stop rule that finds the nearest `most` of the rows that match, but for a share of `missed`. `None` where it was not
+    /// measured, and under dot product, where margins tell nothing.
+    pub(super) fn stop_rule(
+        &self,
+        most: usize,
+        matching: usize,
+        missed: f64,
+        taper: Taper,
+    ) -> Option<StopRule> {
         if self.origin.is_some() {
-            return f32::INFINITY;
+            return None;
         }
-        // The larger of both: where a filter follows the vectors, all rows around the matches match too.
-        let margin = |neighbours| self.reach.margin(neighbours, missed * MISSED_BY_CLUSTERS);
-        margin(self.neighbours(most, matching)).max(margin(most as f64))
+        let rule = |neighbours| {
+            self.reach.stop_rule(
+                neighbours,
+                missed * MISSED_BY_CLUSTERS,
+                taper,
+                self.spread_squared,
+            )
+        };
+        let mut among_all = rule(self.neighbours(most, matching))?;
+        if matching < self.rows {
+            // Where a filter follows the vectors, all rows around the matches match too.
+            among_all.margin = among_all.margin.max(rule(most as f64)?.margin);
+        }
+        Some(among_all)
     }
 
-    /// The margin by which a centroid lies beyond the farthest neighbour of a query: the length of the way towards the query that a
-    /// row of its cluster has to be off the centroid to be as near, about. It means the same for every query.
-    ///
-    /// By the law of cosines: the difference of the squared distances is twice that length times the centroid's distance, less
-    /// the square of the row's distance from the centroid.
+    /// The [`stop::margin`] of a centroid.
     pub(super) fn margin_of(&self, distance: f32, farthest: f32) -> f32 {
-        let squares = distance - farthest + 0.5 * self.spread_squared;
-        squares / distance.max(f32::MIN_POSITIVE).sqrt()
-    }
-
-    /// The distance of a centroid that lies a margin beyond the farthest neighbour: turns [`Self::margin_of`] round.
-    #[inline]
-    pub(super) fn distance_within(&self, margin: f32, farthest: f32) -> f32 {
-        let square = (farthest - 0.5 * self.spread_squared).max(0.0);
-        let root = 0.5 * (margin + (margin * margin + 4.0 * square).sqrt());
-        root.max(0.0).powi(2)
+        stop::margin(distance, farthest, self.spread_squared)
     }
 
     /// The vector to search these clusters for in place of `vector`, and others beside them.

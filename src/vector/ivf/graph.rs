@@ -120,6 +120,10 @@ impl Graph {
         &self.codes[node as usize * self.code_bytes..][..self.code_bytes]
     }
 
+    pub(super) fn codes(&self) -> &[u8] {
+        &self.codes
+    }
+
     pub(super) fn memory_bytes(&self) -> usize {
         let landmarks = self.landmark_codes.len() + size_of_val(&self.landmarks[..]);
         self.codes.len() + size_of_val(&self.edges[..]) + landmarks

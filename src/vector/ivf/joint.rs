@@ -11,7 +11,7 @@ use super::chance::Chance;
 use super::clusters::{Clusters, Slots};
 use super::coded::Coded;
 use super::index::Index;
-use super::reach::Reach;
+use super::reach::{Reach, Taper};
 use super::recluster::{assigned, recluster};
 use super::scan::{ClusterBytes, Matching};
 use super::search::{Candidate, Search, Searched, deviations};
@@ -19,6 +19,9 @@ use crate::vector::rabitq::{CodeQuery, RowCodeBits, Space, decode};
 
 /// Rows that play queries to measure how many clusters a search has to look into. A quarter of them would tell a half or twice as many.
 const PILOTS: usize = 1_024;
+
+/// Rows for each one that is deleted or filtered out, down to which the pilots stand for a search.
+const UNMATCHED_ONE_IN: usize = 100;
 
 /// An index to be joined with others.
 pub trait Source {
@@ -44,6 +47,8 @@ pub struct Joint {
     slots: Slots,
     /// The number of the first row of each index, and the end of the last one's.
     starts: Vec<u32>,
+    /// The taper of searches that (nearly) all rows match.
+    taper: Taper,
 }
 
 impl Joint {
@@ -86,6 +91,7 @@ impl Joint {
             rows,
             slots: Slots::new(0),
             starts,
+            taper: Taper::Gentle,
         }
     }
 
@@ -94,6 +100,7 @@ impl Joint {
     /// A partial index takes them from the `whole` one: queries need not resemble the rows that a filter leaves.
     pub(super) fn measured(mut self, whole: Option<&Self>) -> Self {
         let reach = reach(&self, whole.unwrap_or(&self));
+        self.taper = whole.map_or(Taper::Gentle, |_| Taper::Steep);
         if let Some(clusters) = Arc::get_mut(&mut self.clusters) {
             clusters.set_reach(reach);
             clusters.build_graph(&self.space);
@@ -126,7 +133,12 @@ impl Joint {
             matching,
             missed,
         };
-        Search::new(vec![searched], wanted)
+        let is_filtered = matching < self.clusters.rows() - self.clusters.rows() / UNMATCHED_ONE_IN;
+        Search::in_memory(
+            searched,
+            wanted,
+            if is_filtered { Taper::Flat } else { self.taper },
+        )
     }
 
     /// Runs a search of this index for the rows that are `matching`; returns also the bytes scanned.
@@ -182,6 +194,20 @@ impl Joint {
     pub fn row(&self, number: u32) -> (usize, u32) {
         let index = self.starts.partition_point(|start| *start <= number) - 1;
         (index, number - self.starts[index])
+    }
+
+    /// The large arrays that searches read at random.
+    pub fn arrays(&self) -> impl Iterator<Item = &[u8]> {
+        let clusters = &self.clusters;
+        [
+            &self.scan[..],
+            &self.codes,
+            &self.rows,
+            &clusters.nested.codes,
+            bytemuck::cast_slice(clusters.centroids()),
+        ]
+        .into_iter()
+        .chain(clusters.graph().map(|graph| graph.codes()))
     }
 
     /// The bytes it takes in memory, about.

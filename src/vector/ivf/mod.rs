@@ -29,6 +29,7 @@ mod scan;
 mod search;
 mod shortlist;
 mod slot_filter;
+mod stop;
 #[cfg(test)]
 mod tests;
 mod tree;

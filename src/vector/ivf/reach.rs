@@ -13,6 +13,7 @@ use super::clusters::{Clusters, Slots};
 use super::index::Index;
 use super::scan::{ClusterBytes, Matching};
 use super::search::{Candidate, MISSED, Search, Searched};
+use super::stop::StopRule;
 use crate::vector::rabitq::{CodeQuery, RowCodeBits, Space};
 
 /// Rows that play queries.
@@ -27,22 +28,46 @@ const TOLD: usize = 5;
 /// For each of [`NEIGHBOURS`]: the rank and the margin of the cluster that each neighbour was found in.
 type Sightings = [Vec<(u32, f32)>; 2];
 
+/// The weight of a cluster's rank in a [`StopRule`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Taper {
+    /// For filters that the pilots did not have: these may need any number of clusters.
+    Flat,
+    /// For all rows. A steeper taper saves little more, at the cost of the hardest queries.
+    Gentle,
+    /// For a partial index, where many queries lie far from all rows.
+    Steep,
+}
+
+impl Taper {
+    const ALL: [Self; 3] = [Self::Flat, Self::Gentle, Self::Steep];
+
+    /// The weight; at 1, rank and margin count alike.
+    fn weight(self) -> f32 {
+        match self {
+            Self::Flat => 0.0,
+            Self::Gentle => 0.5,
+            Self::Steep => 2.0,
+        }
+    }
+}
+
 /// Clusters to look into for a number of neighbours and a share of them that may be missed.
-#[derive(Debug, Clone, Copy, PartialEq)]
+#[derive(Debug, Clone, Copy, PartialEq, Default)]
 pub struct Reach {
     /// For 10 neighbours and for 100: how many clusters miss a half of them, a quarter and so on.
     pub clusters: [[u32; HALVINGS]; 2],
-    /// For the same, the [`Clusters::margin_of`] beyond which all other neighbours lie; infinite where it was not measured.
-    pub margins: [[f32; HALVINGS]; 2],
+    /// The margins for the same; they are not stored.
+    margins: Option<[Margins; 2]>,
 }
 
-impl Default for Reach {
-    fn default() -> Self {
-        Self {
-            clusters: Default::default(),
-            margins: [[f32::INFINITY; HALVINGS]; 2],
-        }
-    }
+/// The calibration of stop rules for one number of neighbours.
+#[derive(Debug, Clone, Copy, PartialEq, Default)]
+struct Margins {
+    /// The taper at a weight of 1.
+    unit: f32,
+    /// For each [`Taper`]: the margins that miss a half of the neighbours, a quarter and so on.
+    by_taper: [[f32; HALVINGS]; Taper::ALL.len()],
 }
 
 impl Reach {
@@ -169,20 +194,28 @@ impl Reach {
     }
 
     fn of(parts: &[Sightings]) -> Self {
-        let mut reach = Self::default();
-        for place in 0..NEIGHBOURS.len() {
-            let seen = &mut parts
+        let (mut reach, mut margins) = (Self::default(), [Margins::default(); 2]);
+        for (place, margins) in margins.iter_mut().enumerate() {
+            let mut seen: Vec<_> = parts
                 .iter()
                 .flat_map(|part| &part[place])
                 .copied()
-                .collect::<Vec<_>>();
+                .collect();
+            let log_ranks = upper_range(seen.iter().map(|(rank, _)| (*rank as f32).ln()));
+            margins.unit = upper_range(seen.iter().map(|(_, margin)| *margin)) / log_ranks.max(1.0);
             for (halving, clusters) in reach.clusters[place].iter_mut().enumerate() {
                 let missed = seen.len() >> (halving + 1);
-                *clusters = rank_beyond(seen, missed);
-                reach.margins[place][halving] = margin_beyond(seen, missed, *clusters);
+                *clusters = rank_beyond(&mut seen, missed);
+                for taper in Taper::ALL {
+                    margins.by_taper[taper as usize][halving] =
+                        margin_beyond(&seen, missed, *clusters, taper.weight() * margins.unit);
+                }
             }
         }
-        reach
+        Self {
+            margins: Some(margins),
+            ..reach
+        }
     }
 
     /// Whether as many clusters as were looked into are enough to tell.
@@ -194,24 +227,60 @@ impl Reach {
 
     /// How many clusters to look into for `neighbours` rows, of which a share of `missed` may be missed.
     pub(super) fn clusters(&self, neighbours: f64, missed: f64) -> usize {
+        self.rank(neighbours, missed).ceil() as usize
+    }
+
+    fn rank(&self, neighbours: f64, missed: f64) -> f64 {
         let logarithms = self
             .clusters
             .map(|clusters| between_shares(clusters.map(|n| f64::from(n).ln()), missed));
-        between_neighbours(logarithms, neighbours).exp().ceil() as usize
+        between_neighbours(logarithms, neighbours).exp()
     }
 
-    /// The margin within which `neighbours` rows lie, but for a share of `missed`; infinite where it was not measured, as for more
+    /// The stop rule that finds `neighbours` rows, but for a share of `missed`. `None` where it was not measured, as for more
     /// neighbours than a hundred: they may be of another clump.
-    pub(super) fn margin(&self, neighbours: f64, missed: f64) -> f32 {
-        let is_known = self.margins.as_flattened().iter().all(|m| m.is_finite());
-        if !is_known || neighbours > NEIGHBOURS[1] as f64 {
-            return f32::INFINITY;
-        }
-        let margins = self
+    pub(super) fn stop_rule(
+        &self,
+        neighbours: f64,
+        missed: f64,
+        taper: Taper,
+        spread_squared: f32,
+    ) -> Option<StopRule> {
+        let measured = self
             .margins
-            .map(|margins| between_shares(margins.map(f64::from), missed));
-        between_neighbours(margins, neighbours) as f32
+            .as_ref()
+            .filter(|_| neighbours <= NEIGHBOURS[1] as f64)?
+            .each_ref();
+        let margins = measured
+            .map(|margins| between_shares(margins.by_taper[taper as usize].map(f64::from), missed));
+        let unit = between_neighbours(measured.map(|margins| f64::from(margins.unit)), neighbours);
+        let rule = StopRule {
+            margin: between_neighbours(margins, neighbours) as f32,
+            rank: self.rank(neighbours, missed) as f32,
+            taper: taper.weight() * unit.max(0.0) as f32,
+            spread_squared,
+        };
+        (rule.margin + rule.taper + rule.rank)
+            .is_finite()
+            .then_some(rule)
     }
+}
+
+/// The range from the median of some values to their 97th percentile.
+fn upper_range(values: impl Iterator<Item = f32>) -> f32 {
+    let mut values: Vec<f32> = values.collect();
+    let n = values.len();
+    largest(&mut values, 3 * n / 100) - largest(&mut values, n / 2)
+}
+
+/// The largest value after `skipped` others, or else the smallest; 0 without values.
+fn largest(values: &mut [f32], skipped: usize) -> f32 {
+    let last = values.len().checked_sub(1);
+    last.map_or(0.0, |last| {
+        *values
+            .select_nth_unstable_by(skipped.min(last), |a, b| b.total_cmp(a))
+            .1
+    })
 }
 
 /// The value for a share that may be missed, of those for a half, a quarter and so on.
@@ -236,7 +305,7 @@ fn rank_beyond(seen: &mut [(u32, f32)], missed: usize) -> u32 {
 }
 
 /// The margin by which a search in memory misses as many of them, where it looks into so many clusters on average.
-fn margin_beyond(seen: &[(u32, f32)], missed: usize, clusters: u32) -> f32 {
+fn margin_beyond(seen: &[(u32, f32)], missed: usize, clusters: u32, taper: f32) -> f32 {
     let clusters = clusters as usize;
     let (least, most) = (fewest_in_memory(clusters), most_in_memory(clusters));
     let beyond = seen.iter().filter(|(rank, _)| *rank as usize > most);
@@ -244,10 +313,9 @@ fn margin_beyond(seen: &[(u32, f32)], missed: usize, clusters: u32) -> f32 {
     let between = seen
         .iter()
         .filter(|(rank, _)| (least + 1..=most).contains(&(*rank as usize)));
-    let mut margins: Vec<f32> = between.map(|(_, margin)| *margin).collect();
-    margins.sort_unstable_by(|a, b| b.total_cmp(a));
-    let margin = margins.get(missed).or(margins.last());
-    margin.copied().unwrap_or(0.0)
+    let margins =
+        between.map(|(rank, margin)| margin + taper * (*rank as f32 / clusters as f32).ln());
+    largest(&mut margins.collect::<Vec<_>>(), missed)
 }
 
 /// The clusters that a search in memory looks into at least, where `clusters` are enough on average.

@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use super::choose::{Limits, Near, Ranking};
 use super::clusters::{Clusters, Place};
-use super::reach::{fewest_in_memory, most_in_memory};
+use super::reach::{Taper, fewest_in_memory, most_in_memory};
 use super::scan::{ClusterBytes, Matching, Results, Scan};
 use super::shortlist::Listed;
 use super::slot_filter::SlotFilter;
+use super::stop::StopRule;
 use crate::vector::kernel;
 use crate::vector::rabitq::CodeQuery;
 
@@ -63,14 +64,19 @@ pub struct Search {
     /// Rows that may be found, in all indexes.
     matching: usize,
     results: Results,
-    /// The margin by which centroids may lie beyond the farthest of the nearest rows.
-    margin: f32,
-    /// The margin of a search that leaves out clusters without a match.
-    filter_margin: Option<f32>,
+    /// The stop rule of a search in memory; without one, a fixed number of clusters is probed.
+    stop: Option<StopRule>,
+    /// Clusters that were named before the current round. The stop rule applies from the second round on.
+    n_probed: usize,
+    /// Whether clusters without a match are left out.
+    skips_empty: bool,
 }
 
 /// Clusters that are prefetched ahead of the one being scanned.
-const AHEAD_CLUSTERS: usize = 2;
+const AHEAD_CLUSTERS: usize = 3;
+
+/// Clusters that share one evaluation of the stop rule.
+const CLUSTERS_A_LIMIT: usize = 4;
 
 /// Blocks of centroids that have the very nearest clusters, nearly always.
 const BLOCKS_FIRST: usize = 12;
@@ -106,8 +112,22 @@ impl Search {
             indexes: progress.collect(),
             matching,
             results: Results::new(wanted.min(matching)),
-            margin: f32::INFINITY,
-            filter_margin: None,
+            stop: None,
+            n_probed: 0,
+            skips_empty: false,
+        }
+    }
+
+    /// Starts a search of one index in memory, which stops early where it can.
+    pub(super) fn in_memory(index: Searched, wanted: usize, taper: Taper) -> Self {
+        Self {
+            stop: index.clusters.stop_rule(
+                wanted.min(index.matching),
+                index.matching,
+                index.missed,
+                taper,
+            ),
+            ..Self::new(vec![index], wanted)
         }
     }
 
@@ -170,6 +190,9 @@ impl Search {
         if self.indexes[0].is_done {
             return None;
         }
+        let Some(stop) = self.stop else {
+            return self.clusters();
+        };
         let wanted = self.wanted(0).for_all;
         let Progress {
             searched,
@@ -177,26 +200,27 @@ impl Search {
             is_done,
         } = &mut self.indexes[0];
         let (clusters, shortlist) = (&searched.clusters, &self.results.shortlist);
-        let margin = self.filter_margin.unwrap_or_else(|| {
-            clusters.margin(shortlist.wanted(), searched.matching, searched.missed)
-        });
-        if margin.is_infinite() {
-            return self.clusters();
-        }
         let n_named = ranking.n_taken();
+        self.n_probed = n_named;
         let limits = if n_named == 0 {
             Limits {
                 blocks: BLOCKS_FIRST,
                 ..Limits::most(fewest_in_memory(wanted))
             }
         } else {
-            self.margin = margin;
-            let most = most_in_memory(self.filter_margin.map_or(wanted, |_| wanted.max(n_named)));
+            let most = most_in_memory(if self.skips_empty {
+                wanted.max(n_named)
+            } else {
+                wanted
+            });
             let left = most.min(clusters.len()).saturating_sub(n_named);
-            let distance = clusters.distance_within(margin, shortlist.threshold());
+            let distance = stop.limit(n_named + 1, shortlist.threshold());
             Limits {
                 distance,
-                ..Limits::most(left.min(ranking.step(distance)))
+                stop: Some((stop, shortlist.threshold())),
+                ..Limits::most(
+                    left.min(ranking.step(|rank| stop.limit(rank, shortlist.threshold()))),
+                )
             }
         };
         if limits.most == 0 {
@@ -217,14 +241,12 @@ impl Search {
         } = &mut self.indexes[0];
         let (clusters, wanted) = (&searched.clusters, self.results.shortlist.wanted());
         let density = searched.matching as f64 / filter.candidate_rows.max(1) as f64;
-        let margin = clusters.margin(
-            wanted,
-            (density * clusters.rows() as f64) as usize,
-            searched.missed,
-        );
-        if margin.is_finite() && filter.is_correlated() {
+        let matching = (density * clusters.rows() as f64) as usize;
+        if filter.is_correlated()
+            && let Some(stop) = clusters.stop_rule(wanted, matching, searched.missed, Taper::Flat)
+        {
             ranking.exclude(&filter.empty);
-            self.filter_margin = Some(margin);
+            (self.stop, self.skips_empty) = (Some(stop), true);
         }
     }
 
@@ -280,13 +302,7 @@ impl Search {
 
     /// Whether a cluster may have a row nearer than those found; if not, it need not be looked at.
     pub fn may_improve(&self, near: &Near) -> bool {
-        let clusters = &self.indexes[near.index as usize].searched.clusters;
-        may_improve(
-            near,
-            clusters,
-            self.margin,
-            self.results.shortlist.threshold(),
-        )
+        near.bound < self.results.shortlist.threshold()
     }
 
     /// Scans a cluster for the rows that are `matching`; for all where that is `None`.
@@ -330,10 +346,14 @@ impl Search {
         };
         let mut ahead = near.iter();
         ahead.by_ref().take(AHEAD_CLUSTERS).for_each(prefetch);
-        let mut n_bytes = 0;
-        for near in near {
+        let stop = self.stop.filter(|_| self.n_probed > 0);
+        let (mut n_bytes, mut limit) = (0, f32::INFINITY);
+        for (at, near) in near.iter().enumerate() {
             let threshold = scan.threshold();
-            let is_worth = |near: &&Near| may_improve(near, clusters, self.margin, threshold);
+            if let Some(stop) = stop.filter(|_| at.is_multiple_of(CLUSTERS_A_LIMIT)) {
+                limit = stop.limit(self.n_probed + at + 1, threshold);
+            }
+            let is_worth = |near: &&Near| near.bound < threshold && near.distance <= limit;
             if let Some(ahead) = ahead.next().filter(is_worth) {
                 prefetch(ahead);
             }
@@ -387,11 +407,4 @@ impl Search {
             .map(candidate)
             .collect()
     }
-}
-
-/// Whether a cluster may have a row below `threshold`, and its centroid lies within `margin` of it.
-#[inline]
-fn may_improve(near: &Near, clusters: &Clusters, margin: f32, threshold: f32) -> bool {
-    near.bound < threshold
-        && (margin.is_infinite() || near.distance < clusters.distance_within(margin, threshold))
 }
