@@ -6,6 +6,7 @@
 pub mod log;
 pub mod metrics;
 pub mod otlp;
+mod sampler;
 mod trace;
 
 #[cfg(test)]

@@ -5,19 +5,18 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use opentelemetry::trace::{Link, SpanKind, TraceContextExt, TraceId, TracerProvider};
-use opentelemetry::{Context, KeyValue};
+use opentelemetry::KeyValue;
+use opentelemetry::trace::TracerProvider;
 use opentelemetry_otlp::tonic_types::transport::ClientTlsConfig;
 use opentelemetry_otlp::{Protocol, WithExportConfig, WithTonicConfig};
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::error::OTelSdkResult;
 use opentelemetry_sdk::resource::{EnvResourceDetector, TelemetryResourceDetector};
-use opentelemetry_sdk::trace::{
-    Config, Sampler, SamplingResult, SdkTracerProvider, ShouldSample, SpanData, SpanExporter,
-};
+use opentelemetry_sdk::trace::{Config, SdkTracerProvider, SpanData, SpanExporter};
 use tokio::runtime::Handle;
 
 use super::metrics::TraceMetrics;
+use super::sampler::HeadSampler;
 use super::trace::TRACER;
 use crate::config::Environment;
 
@@ -51,12 +50,13 @@ impl Export {
             metrics: metrics.clone(),
             is_failing: AtomicBool::new(false),
         };
+        let sampler = HeadSampler(Config::default().sampler);
         let provider = SdkTracerProvider::builder()
             .with_resource(resource(environment))
-            .with_sampler(LinkSampler(Config::default().sampler))
+            .with_sampler(sampler.clone())
             .with_batch_exporter(exporter)
             .build();
-        TRACER.set(provider.tracer("elacsym")).ok()?;
+        TRACER.set((provider.tracer("elacsym"), sampler)).ok()?;
         Some(Self(provider))
     }
 }
@@ -120,31 +120,6 @@ fn resource(environment: &Environment) -> Resource {
         ])
         .with_attributes(name)
         .build()
-}
-
-/// A sampler that keeps the flushes and merges of sampled writes, whole, and leaves all else to the configured one.
-#[derive(Debug, Clone)]
-struct LinkSampler(Box<dyn ShouldSample>);
-
-impl ShouldSample for LinkSampler {
-    fn should_sample(
-        &self,
-        parent: Option<&Context>,
-        trace: TraceId,
-        name: &str,
-        kind: &SpanKind,
-        attributes: &[KeyValue],
-        links: &[Link],
-    ) -> SamplingResult {
-        let is_below_sampled = *kind != SpanKind::Server
-            && parent.is_some_and(|parent| parent.span().span_context().is_sampled());
-        let sampler: &dyn ShouldSample = if is_below_sampled || !links.is_empty() {
-            &Sampler::AlwaysOn
-        } else {
-            &*self.0
-        };
-        sampler.should_sample(parent, trace, name, kind, attributes, links)
-    }
 }
 
 /// The OTLP exporter with counters, and one log line for each outage.

@@ -8,11 +8,11 @@ use std::fmt::Display;
 use std::sync::OnceLock;
 
 use futures::future::Either;
-use http::HeaderMap;
+use http::{HeaderMap, HeaderName};
 use opentelemetry::context::{FutureExt, WithContext};
 use opentelemetry::propagation::TextMapPropagator;
 use opentelemetry::trace::{
-    Link, Span as _, SpanBuilder, SpanContext, SpanKind, SpanRef, Status, TraceContextExt,
+    Link, SpanBuilder, SpanContext, SpanKind, SpanRef, Status, TraceContextExt,
 };
 use opentelemetry::{Context, KeyValue};
 use opentelemetry_http::{HeaderExtractor, HeaderInjector};
@@ -20,11 +20,15 @@ use opentelemetry_sdk::propagation::TraceContextPropagator;
 use opentelemetry_sdk::trace::SdkTracer;
 use parking_lot::Mutex;
 
+use super::sampler::HeadSampler;
+
+static TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
+
 /// Most spans that wait for one flush or merge to link to them.
 const LINKS_MAX: usize = 64;
 
-/// The tracer of the process; unset while tracing is off.
-pub(super) static TRACER: OnceLock<SdkTracer> = OnceLock::new();
+/// The tracer of the process and its sampler; unset while tracing is off.
+pub(super) static TRACER: OnceLock<(SdkTracer, HeadSampler)> = OnceLock::new();
 
 /// A handle of a span, which ends when the last handle is dropped.
 #[derive(Debug, Clone, Default)]
@@ -33,29 +37,36 @@ pub struct Span(Option<Context>);
 impl Span {
     /// Starts the span of a request, below the one that its `traceparent` names.
     pub fn server(route: &'static str, headers: &HeaderMap) -> Self {
-        Self::start(|| {
-            let parent = match headers.contains_key("traceparent") {
-                true => TraceContextPropagator::new().extract(&HeaderExtractor(headers)),
-                false => Context::new(),
-            };
-            (
-                SpanBuilder::from_name(route).with_kind(SpanKind::Server),
-                parent,
-            )
-        })
+        let Some((_, sampler)) = TRACER.get() else {
+            return Self::default();
+        };
+        let caller = headers
+            .contains_key(&TRACEPARENT)
+            .then(|| TraceContextPropagator::new().extract(&HeaderExtractor(headers)));
+        let caller = caller.filter(Context::has_active_span);
+        if caller.is_none() && !sampler.samples_root() {
+            return Self::default();
+        }
+        Self::start(
+            SpanBuilder::from_name(route).with_kind(SpanKind::Server),
+            &caller.unwrap_or_default(),
+        )
     }
 
-    /// Starts the span of a flush or a merge, which is sampled if it has links. Outside of a request it begins a trace.
+    /// Starts the span of a flush or a merge, which is sampled if it has links. Outside of a sampled request it begins a trace.
     pub fn job(name: &'static str, links: Vec<Link>) -> Self {
-        Self::start(|| {
-            let parent = Self::current()
-                .0
-                .filter(|parent| links.is_empty() || is_sampled(parent));
-            (
-                SpanBuilder::from_name(name).with_links(links),
-                parent.unwrap_or_default(),
-            )
-        })
+        let parent = match Self::current().0 {
+            Some(parent) if is_sampled(&parent) => parent,
+            _ if !links.is_empty() => Context::new(),
+            None if TRACER
+                .get()
+                .is_some_and(|(_, sampler)| sampler.samples_root()) =>
+            {
+                Context::new()
+            }
+            unsampled => return Self(unsampled),
+        };
+        Self::start(SpanBuilder::from_name(name).with_links(links), &parent)
     }
 
     /// Starts the span of work that several requests share: a child of the first that is sampled, linked with the others.
@@ -66,7 +77,7 @@ impl Span {
         let Some(first) = sampled.next() else {
             return Self::default();
         };
-        let shared = Self::start(|| (SpanBuilder::from_name(name), first.clone()));
+        let shared = Self::start(SpanBuilder::from_name(name), first);
         shared.record(|shared| {
             for other in sampled.map(Context::span) {
                 shared.add_link(other.span_context().clone(), Vec::new());
@@ -101,24 +112,22 @@ impl Span {
     #[inline]
     fn below_current(name: &'static str, kind: SpanKind) -> Self {
         match TRACER.get().is_some() && Context::map_current(is_sampled) {
-            true => Self::start(|| {
-                (
-                    SpanBuilder::from_name(name).with_kind(kind),
-                    Context::current(),
-                )
-            }),
+            true => Self::start(
+                SpanBuilder::from_name(name).with_kind(kind),
+                &Context::current(),
+            ),
             false => Self::default(),
         }
     }
 
-    fn start(describe: impl FnOnce() -> (SpanBuilder, Context)) -> Self {
-        let Some(tracer) = TRACER.get() else {
-            return Self::default();
-        };
-        let (builder, parent) = describe();
-        let span = builder.start_with_context(tracer, &parent);
-        // A caller's trace is passed on and logged even where it is not sampled.
-        Self((span.is_recording() || parent.has_active_span()).then(|| parent.with_span(span)))
+    /// Starts a span. That of a caller's trace is passed on and logged even where it is not sampled.
+    #[cold]
+    fn start(builder: SpanBuilder, parent: &Context) -> Self {
+        Self(
+            TRACER
+                .get()
+                .map(|(tracer, _)| parent.with_span(builder.start_with_context(tracer, parent))),
+        )
     }
 
     /// Makes this the current span while a future is polled. Large futures are best passed pinned.
