@@ -95,8 +95,8 @@ impl Client {
             });
         }
         let settings = target.settings.load(&[])?;
-        let parts = wire::parts(&settings).await?;
-        preflight::check(&parts, &settings.storage).await?;
+        let mut parts = wire::parts(&settings).await?;
+        preflight::check(&mut parts, &settings.storage).await?;
         let world = engine::world(&settings, &parts)?;
         let engine = Engine::new(world.clone(), engine::options(&settings));
         let app = App {

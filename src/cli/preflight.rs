@@ -4,6 +4,7 @@
 //! bucket; a copy of the bucket has another location. Every later start creates the certificate again, which the store must refuse.
 
 use std::path::Path;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use uuid::Uuid;
@@ -13,6 +14,7 @@ use crate::config::StorageSettings;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::path;
 use crate::format::record::{self, StoreRecord};
+use crate::store::gate::Gate;
 use crate::store::local::network_file_system;
 use crate::store::{
     Attempts, CreateOutcome, StoreError, StoreKind, conformance, create_once, probe,
@@ -21,15 +23,14 @@ use crate::types::NamespaceId;
 
 /// Version of the list of laws.
 const CONFORMANCE: u32 = 2;
-/// Bytes of the first write: more than any object of the laws, so that a full store is reported as full.
-const FIRST_WRITE_BYTES: usize = 1 << 20;
 /// Attempts of a write whose answer is lost.
 const WRITES_MAX: u32 = 4;
 
-/// Checks that the store keeps the laws. A store in use that takes no writes is served all the same, for queries.
+/// Checks that the store keeps the laws. A store in use that takes no writes is served all the same, for queries,
+/// and is checked before its first write.
 ///
 /// Errors: `Unavailable` naming the store and the law that it breaks.
-pub(super) async fn check(parts: &Parts, storage: &StorageSettings) -> Result<()> {
+pub(super) async fn check(parts: &mut Parts, storage: &StorageSettings) -> Result<()> {
     let bucket = &*parts.bucket;
     let record = bucket.get(path::STORE).await?.into_bytes();
     let is_in_use = record
@@ -54,7 +55,7 @@ pub(super) async fn check(parts: &Parts, storage: &StorageSettings) -> Result<()
         true => check_put_if_absent(parts, &certificate).await,
         false => check_laws(parts).await,
     };
-    // An outage passes, and writes would then go to a store that was never checked.
+    // An outage passes: the next start can refuse a store that was never checked.
     let may_serve = |error: &Error| match error.code() {
         "store_unavailable" => is_in_use,
         "unavailable" => is_certified,
@@ -64,8 +65,14 @@ pub(super) async fn check(parts: &Parts, storage: &StorageSettings) -> Result<()
         Err(error) if may_serve(&error) => {
             tracing::warn!(
                 error = error.message(),
-                "store was not checked: run `elacsym doctor` once it takes writes"
+                "store was not checked; it is checked once it takes writes"
             );
+            let probe_key = path::probe(parts.entropy.next_u128());
+            parts.bucket = Arc::new(Gate::new(
+                Arc::clone(&parts.bucket),
+                Arc::clone(&parts.entropy),
+                probe_key,
+            ));
             return Ok(());
         }
         checked => checked?,
@@ -107,7 +114,12 @@ pub(super) fn check_file_system(parts: &Parts, storage: &StorageSettings) -> Res
 pub(super) async fn check_laws(parts: &Parts) -> Result<()> {
     let (bucket, entropy) = (&*parts.bucket, &*parts.entropy);
     write(parts, || async {
-        probe(bucket, &path::probe(entropy.next_u128()), FIRST_WRITE_BYTES).await
+        probe(
+            bucket,
+            &path::probe(entropy.next_u128()),
+            conformance::PROBE_BYTES,
+        )
+        .await
     })
     .await?;
     conformance::check(bucket, entropy)

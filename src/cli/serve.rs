@@ -32,8 +32,8 @@ pub(super) fn serve(settings: Settings, with_demo: bool) -> Result<()> {
 }
 
 async fn run(settings: Settings, with_demo: bool) -> Result<()> {
-    let parts = wire::parts(&settings).await?;
-    preflight::check(&parts, &settings.storage).await?;
+    let mut parts = wire::parts(&settings).await?;
+    preflight::check(&mut parts, &settings.storage).await?;
     store::open::provide_tls();
     let _traces = otlp::Export::start(&settings.environment, &parts.metrics.trace);
     let disk = cache_disk(&settings.cache).await;

@@ -44,6 +44,9 @@ impl fmt::Display for Violation {
 
 impl std::error::Error for Violation {}
 
+/// Bytes of the write that precedes a check: more than any object of the laws, so that a full store is reported as full.
+pub const PROBE_BYTES: usize = 1 << 20;
+
 /// One law, run with a prefix of its own.
 type Law = for<'a> fn(Scratch<'a>) -> BoxFuture<'a, Result<(), Violation>>;
 

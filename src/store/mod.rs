@@ -23,6 +23,7 @@ pub(crate) mod dated;
 pub mod error;
 #[cfg(any(test, feature = "fault"))]
 pub mod fault;
+pub mod gate;
 pub mod hedge;
 pub mod instrument;
 pub mod key;

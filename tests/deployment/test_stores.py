@@ -62,12 +62,20 @@ def test_outage_of_writes_stops_a_start_only_where_the_store_was_never_checked(p
     assert processes.serve(store.settings).ids() == [1]
 
 
-def test_read_only_store_in_use_serves_queries(processes, store):
-    processes.serve(store.settings).write(1)
+@pytest.mark.parametrize("quirk, reason", [*UNFIT, (lambda request: None, None)])
+def test_read_only_store_in_use_serves_queries_and_is_checked_once_it_takes_writes(processes, store, quirk, reason):
+    processes.serve(store.settings | {"ELACSYM_STORAGE__ENDPOINT": f"http://{store.upstream}"}).write(1)
     store.quirk = lambda request: request.command != "GET" and error(403, "AccessDenied")
     server = processes.serve(store.settings)
     assert server.ids() == [1]
     assert "store was not checked" in server.log()
+    server.write(2, status=503)
+    store.quirk = quirk
+    if reason:
+        assert reason in server.write(3, status=503)["error"]
+    else:
+        server.write(3)
+    assert server.ids() == ([1] if reason else [1, 3])
 
 
 def test_variables_of_another_account_change_nothing_and_the_endpoint_is_shown(processes, store):
