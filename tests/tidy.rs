@@ -227,7 +227,8 @@ const LONG_FILES: &[(&str, &str)] = &[(
 const UNSAFE_FOLDERS: &[&str] = &["src/vector/kernel/"];
 
 /// Single files that may hold `unsafe`, and why.
-const UNSAFE_FILES: &[(&str, &str)] = &[];
+const UNSAFE_FILES: &[(&str, &str)] =
+    &[("src/runtime/allocator.rs", "calls mimalloc and `madvise`")];
 
 /// Files that may hold a banned word, and why.
 const WORDS_ALLOWED: &[(&str, &str, &str)] = &[(

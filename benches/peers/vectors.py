@@ -45,8 +45,6 @@ SHARES = 10_000
 SENT_APART = 1 << 20
 NAMESPACE = "/v2/namespaces/vectors"
 STATS = "/v1/namespaces/vectors/stats"
-# The low-memory settings of docs/operating.md.
-LEAN = {"ELACSYM_BULK__MEMORY_BYTES": str(192 << 20), "MIMALLOC_ALLOW_THP": "0", "MIMALLOC_PURGE_DELAY": "10"}
 # Not forked: a child would begin with the memory of this process.
 PROCESSES = multiprocessing.get_context("spawn")
 
@@ -627,11 +625,10 @@ def bench(binary, program, folder, names):
     if topic is not None and topic.any():
         # Renumbered, so that `topic < n` matches topics of all sizes.
         attributes["topic"] = np.random.default_rng(2).permutation(topic.max() + 1)[topic]
-    for name, environment in (("elacsym in bulk", None), ("elacsym in bulk, lean", LEAN)):
-        with tempfile.TemporaryDirectory() as bucket, contextlib.ExitStack() as stack:
-            server = Server(binary, bucket, environment)
-            stack.callback(server.stop)
-            fill_in_bulk(server, base, attributes, name)
+    with tempfile.TemporaryDirectory() as bucket, contextlib.ExitStack() as stack:
+        server = Server(binary, bucket)
+        stack.callback(server.stop)
+        fill_in_bulk(server, base, attributes, "elacsym in bulk")
     segments(binary, program, base, queries, truth)
     with contextlib.ExitStack() as stack:
         bucket = stack.enter_context(tempfile.TemporaryDirectory())

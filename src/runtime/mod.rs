@@ -4,6 +4,7 @@
 //! or wait for connections.
 //! Must not know: namespaces, queries, HTTP. Read `compute.rs` first.
 
+pub mod allocator;
 pub mod clock;
 pub mod compute;
 pub mod defer;

@@ -9,6 +9,7 @@ use super::vectors::VectorPiece;
 use crate::error::Result;
 use crate::filter::RowMask;
 use crate::rows::vectors::decode;
+use crate::runtime::allocator::use_huge_pages;
 use crate::store::cache::{Purpose, ScanShare};
 use crate::types::{AttrId, VectorElement};
 use crate::vector::kernel::prefetch;
@@ -102,6 +103,11 @@ impl SegmentReader {
         while let Some(pieces) = windows.try_next().await? {
             pieces.iter().for_each(|piece| vectors.copy(piece));
         }
+        let advise = move || {
+            use_huge_pages(&vectors.bytes);
+            vectors
+        };
+        let vectors = self.compute().run_background(advise).await?;
         self.cache()
             .keep_in_spare(&self.key_of_vectors(attr), Arc::new(vectors), n_bytes);
         Ok(())

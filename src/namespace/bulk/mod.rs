@@ -17,6 +17,7 @@ use super::{Engine, IdempotencyKey};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::segment::SegmentDraft;
 use crate::runtime::clock::{sleep_ms, within_ms};
+use crate::store::StoreKind;
 use crate::telemetry::Span;
 use crate::types::NamespaceName;
 use crate::types::document::{WriteBatch, WriteOutcome};
@@ -24,7 +25,11 @@ use crate::types::document::{WriteBatch, WriteOutcome};
 /// Memory that a run reserves, as a multiple of its rows: they are sorted, encoded as Parquet, and indexed. Measured with
 /// shuffled ids, the allocator's reserve included.
 const MEMORY_TIMES: u64 = 6;
-/// Longest wait for that memory, milliseconds.
+/// Bytes of the first runs on a local directory, where a commit costs no round trips and larger runs are no faster.
+const LOCAL_RUN_BYTES: u64 = 14 << 20;
+/// Later runs are this part of the load so far, so that a large load leaves fewer segments to merge.
+const LOCAL_RUN_ONE_IN: u64 = 32;
+/// Longest wait for the memory of a run, milliseconds.
 pub(super) const MEMORY_WAIT_MS: u64 = 30_000;
 /// Time in which a run has to fill, milliseconds. The rest of a slower load is logged, so that it holds up neither merges nor
 /// other loads.
@@ -48,6 +53,8 @@ pub struct BulkLoad {
     /// A merge between a run's claim and its commit would void the run.
     pause: Option<MergePause>,
     logged_bytes: u64,
+    /// Bytes of all runs that were submitted.
+    submitted_bytes: u64,
     fallbacks: u32,
     is_slow: bool,
     commits: Vec<WriteOutcome>,
@@ -70,6 +77,7 @@ impl BulkLoad {
             writing: None,
             pause: None,
             logged_bytes: 0,
+            submitted_bytes: 0,
             fallbacks: 0,
             is_slow: false,
             commits: Vec::new(),
@@ -126,10 +134,17 @@ impl BulkLoad {
 
     /// Bytes of a full run: one is filled while another is written.
     fn run_bytes(&self) -> u64 {
-        let options = &self.engine.shared.options;
-        options
+        let shared = &self.engine.shared;
+        let most = shared
+            .options
             .flush_bytes
-            .min(options.bulk_bytes / (2 * MEMORY_TIMES))
+            .min(shared.options.bulk_bytes / (2 * MEMORY_TIMES));
+        match shared.bucket.kind() {
+            StoreKind::Local => {
+                most.min(LOCAL_RUN_BYTES.max(self.submitted_bytes / LOCAL_RUN_ONE_IN))
+            }
+            _ => most,
+        }
     }
 
     /// Adds a batch to the run; `false` where it is to be logged instead.
@@ -140,7 +155,7 @@ impl BulkLoad {
     ) -> Result<bool> {
         let (shared, run_bytes) = (Arc::clone(&self.engine.shared), self.run_bytes());
         // A small load is worth no segment of its own.
-        if self.logged_bytes <= run_bytes / 4
+        if self.logged_bytes + self.submitted_bytes <= run_bytes / 4
             || self.fallbacks >= FALLBACKS_MAX
             || self.is_slow
             || !is_plain(batch)
@@ -178,7 +193,11 @@ impl BulkLoad {
         let mut run = match self.run.take() {
             Some(run) => run,
             None => {
-                let Ok(memory) = shared.bulk.reserve_most(MEMORY_TIMES * run_bytes).await else {
+                let Ok(memory) = shared
+                    .bulk
+                    .reserve_most(MEMORY_TIMES * self.run_bytes())
+                    .await
+                else {
                     self.is_slow = true;
                     return Ok(false);
                 };
@@ -205,6 +224,7 @@ impl BulkLoad {
         let Some(run) = self.run.take().map(Arc::new) else {
             return Ok(());
         };
+        self.submitted_bytes += run.bytes();
         let (engine, name) = (self.engine.clone(), self.name.clone());
         let draft = async { engine.find(&name).await?.draft(&run).await }.await;
         self.wait().await?;

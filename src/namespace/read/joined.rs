@@ -16,6 +16,7 @@ use super::partial::{Found, Masks, PartialIndexes};
 use super::segment::Scanned;
 use crate::error::Result;
 use crate::runtime::ComputePool;
+use crate::runtime::allocator::use_huge_pages;
 use crate::segment::SegmentReader;
 use crate::store::cache::BlockCache;
 use crate::telemetry::Span;
@@ -277,7 +278,10 @@ impl Joined {
     /// only an index of these rows has measured how many.
     fn large_index(&self, masks: &Masks, attribute: AttrId) -> Option<Arc<Joint>> {
         match self.together.large.find(masks, self.matching()) {
-            Found::Index(index) => index.upgrade(),
+            Found::Index(index) => index.upgrade().or_else(|| {
+                self.together.large.evict(masks);
+                None
+            }),
             Found::Due => {
                 let reader = &self.segments().next()?.part.reader;
                 let key = format!("{}/partial", key(reader, attribute));
@@ -381,7 +385,7 @@ impl PartialBuild {
             ) = (&*self.together, &self.masks);
             match self.kind {
                 BuildKind::Index => {
-                    let index = joint.partial(&mut places(joint, masks).collect::<Vec<_>>());
+                    let index = partial_index(joint, places(joint, masks).collect());
                     let n_bytes = index.memory_bytes();
                     partial.keep(
                         masks,
@@ -392,11 +396,11 @@ impl PartialBuild {
                 }
                 BuildKind::LargeIndex(cache, key) => {
                     cache.evict_codes(&key, |_| false);
-                    let mut places: Vec<Place> = places(joint, masks).collect();
+                    let places: Vec<Place> = places(joint, masks).collect();
                     let row_bytes = joint.memory_bytes() / joint.clusters().rows() as u64;
                     // The build holds two copies of the codes.
                     if 2 * row_bytes * places.len() as u64 <= cache.spare_bytes() {
-                        let index = Arc::new(joint.partial(&mut places));
+                        let index = Arc::new(partial_index(joint, places));
                         // A budget of one: the key holds a single index.
                         large.keep(masks, Arc::downgrade(&index), 1, 1);
                         let n_bytes = index.memory_bytes();
@@ -426,6 +430,12 @@ fn places(joint: &Joint, masks: &Masks) -> impl Iterator<Item = Place> {
         let numbers = mask.iter().map(|row| joint.number(*member, row as u32));
         numbers.filter_map(|number| joint.slots().place(number))
     })
+}
+
+fn partial_index(joint: &Joint, mut places: Vec<Place>) -> Joint {
+    let index = joint.partial(&mut places);
+    index.arrays().for_each(use_huge_pages);
+    index
 }
 
 fn slot_filter(joint: &Joint, masks: &Masks) -> SlotFilter {

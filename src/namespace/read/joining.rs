@@ -11,6 +11,7 @@ use crate::format::joined::{JoinedClusters, MEMBERS_BYTES};
 use crate::format::segment::VectorClusters;
 use crate::format::{self, path};
 use crate::namespace::Shared;
+use crate::runtime::allocator::use_huge_pages;
 use crate::segment::{ResidentCodes, SegmentReader};
 use crate::store::{Bucket, GetOutcome};
 use crate::types::{AttrId, NamespaceId};
@@ -159,6 +160,7 @@ impl Group {
             let assignment = known.and_then(|known| assignment(known, &members, space));
             let is_kept = are_all_known && assignment.is_some();
             let joint = Joint::new(space, bits, &held, assignment.as_ref())?;
+            joint.arrays().for_each(use_huge_pages);
             let found = (!is_kept).then(|| {
                 format::joined::encode(&JoinedClusters {
                     members,

@@ -79,15 +79,28 @@ impl<I> PartialIndexes<I> {
         let mut n_bytes = 0;
         for entry in entries.iter_mut() {
             n_bytes += entry.index.as_ref().map_or(0, |(_, bytes)| *bytes);
-            if n_bytes > most_bytes && entry.index.take().is_some() {
-                entry.searches = 0;
-                entry.evictions = EVICTIONS_MAX.min(entry.evictions + 1);
+            if n_bytes > most_bytes {
+                entry.evict();
             }
+        }
+    }
+
+    /// Forgets an index that the cache has evicted, so that it can become due again.
+    pub(super) fn evict(&self, masks: &Masks) {
+        if let Some(entry) = self.0.lock().iter_mut().find(|entry| entry.is_of(masks)) {
+            entry.evict();
         }
     }
 }
 
 impl<I> Entry<I> {
+    fn evict(&mut self) {
+        if self.index.take().is_some() {
+            self.searches = 0;
+            self.evictions = EVICTIONS_MAX.min(self.evictions + 1);
+        }
+    }
+
     fn new(masks: &Masks) -> Self {
         let masks = masks.iter();
         Self {
@@ -135,7 +148,11 @@ mod tests {
         for expected in [2, 4, 8, 16] {
             let due = (1..100).find(|_| matches!(indexes.find(&filter, 10), Found::Due));
             assert_eq!(due, Some(expected));
-            indexes.keep(&filter, (), 11, 10);
+            // By its own budget at first, then by the cache.
+            indexes.keep(&filter, (), if expected < 8 { 11 } else { 1 }, 10);
+            if expected >= 8 {
+                indexes.evict(&filter);
+            }
         }
     }
 
