@@ -1,4 +1,4 @@
-//! What the hints in the bucket ask for, and when: which to read, whom to see to, which to delete. Pure.
+//! Schedules work from the dirty hints in the bucket: hints to read, namespaces to flush, hints to delete. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,23 +7,23 @@ use crate::namespace::{Attended, OpenTail};
 use crate::store::Listed;
 use crate::types::{NamespaceId, NamespaceName, limits};
 
-/// The longest that something which failed is left alone, milliseconds.
+/// Maximum backoff after a failure, milliseconds.
 const RETRY_MS_MAX: u64 = 60 * 60 * 1_000;
-/// A hint is taken for damaged when it was so as often as this: a read may be cut short.
+/// Failed decodes after which a hint is considered corrupt: a single read may be truncated.
 const DAMAGED_READS: u32 = 2;
 
-/// How long this node waits, milliseconds.
+/// Scheduling delays, milliseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Waits {
-    /// Until rows are due.
+    /// The age at which rows are due for a flush.
     pub(super) age_ms: u64,
-    /// After they are due: their writer goes first, then one of the others.
+    /// The grace period in which only their writer flushes them.
     pub(super) slack_ms: u64,
-    /// Until something that came to nothing is looked at again.
+    /// The delay before an unsuccessful attempt is retried.
     pub(super) again_ms: u64,
 }
 
-/// One hint, as this node has it.
+/// The state of a hint on this node.
 #[derive(Debug)]
 enum Seen {
     Read {
@@ -34,7 +34,7 @@ enum Seen {
     Damaged {
         reads: u32,
     },
-    /// Of a newer version, or no hint: left alone.
+    /// Written by a newer version, or not a hint: ignored.
     Unknown,
 }
 
@@ -47,20 +47,20 @@ struct Wanted {
     is_done: bool,
 }
 
-/// Something that failed.
+/// The backoff state of a namespace whose flush failed.
 #[derive(Debug, Clone, Copy)]
 struct Failed {
     times: u32,
     not_before_ms: u64,
 }
 
-/// All that this node knows of the hints in the bucket.
+/// This node's record of the hints in the bucket.
 #[derive(Debug)]
 pub(super) struct Board {
     waits: Waits,
     hints: BTreeMap<String, Seen>,
     failed: BTreeMap<NamespaceId, Failed>,
-    /// Namespaces that are being seen to, and the round in which that began.
+    /// Namespaces being processed, and the round in which each started.
     in_flight: BTreeMap<NamespaceId, u64>,
     n_wanted: usize,
 }
@@ -76,7 +76,7 @@ impl Board {
         }
     }
 
-    /// Forgets hints that a listing of `(after, end]` does not show; `None` as end: to the last.
+    /// Forgets hints that are missing from a listing of `(after, end]`. `None` means unbounded.
     pub(super) fn forget_unlisted(
         &mut self,
         after: Option<&str>,
@@ -88,7 +88,7 @@ impl Board {
         self.count();
     }
 
-    /// The hints of a listing that are to be read: bounded, and none beyond what may be remembered.
+    /// Selects a bounded number of listed hints to read; none if the tracking limit is reached.
     pub(super) fn unread<'a>(&self, listed: &'a [Listed]) -> Vec<&'a Listed> {
         if self.n_wanted >= limits::HINTED_NAMESPACES_MAX {
             return Vec::new();
@@ -101,7 +101,7 @@ impl Board {
         unread.take(limits::HINTS_READ_MAX).collect()
     }
 
-    /// Takes a hint that is `age_ms` old; `spread_ms` tells this node from others that read it too.
+    /// Adds a hint that is `age_ms` old. `spread_ms` is jitter that staggers the nodes reading it.
     pub(super) fn learn(
         &mut self,
         key: String,
@@ -133,7 +133,7 @@ impl Board {
         self.count();
     }
 
-    /// Notes that a hint did not decode; whether it is to be deleted.
+    /// Records that a hint failed to decode. Returns whether it should be deleted.
     pub(super) fn damaged(&mut self, key: &str) -> bool {
         let reads = match self.hints.get(key) {
             Some(Seen::Damaged { reads }) => reads + 1,
@@ -143,7 +143,7 @@ impl Board {
         reads >= DAMAGED_READS
     }
 
-    /// Notes that an object is no hint of this version: it is left alone.
+    /// Marks an object as ignored because it is not a hint of this version.
     pub(super) fn unknown(&mut self, key: &str) {
         self.hints.insert(key.to_owned(), Seen::Unknown);
     }
@@ -153,8 +153,8 @@ impl Board {
         self.wanted().any(|wanted| wanted.namespace == id)
     }
 
-    /// Whom to see to now, what waits longest first: what hints name, and what waits in memory here without
-    /// one. A bounded number, none twice.
+    /// Returns a bounded number of distinct namespaces that are due, most overdue first: those named in hints and those with
+    /// unflushed rows on this node.
     pub(super) fn due(
         &mut self,
         now_ms: u64,
@@ -199,12 +199,12 @@ impl Board {
             .collect()
     }
 
-    /// Notes that a namespace is being seen to.
+    /// Marks a namespace as in flight.
     pub(super) fn began(&mut self, id: NamespaceId, round: u64) {
         self.in_flight.insert(id, round);
     }
 
-    /// Notes what came of it; `None` for a failure.
+    /// Records the outcome for a namespace; `None` for a failure.
     pub(super) fn ended(&mut self, id: NamespaceId, attended: Option<Attended>, now_ms: u64) {
         let Some(began) = self.in_flight.remove(&id) else {
             return;
@@ -236,7 +236,7 @@ impl Board {
         self.postpone(id, due_ms);
     }
 
-    /// A hint that was read after the look began may tell of rows that came after it.
+    /// Marks a namespace as done, except in hints read after the attempt began: those may cover newer rows.
     fn finish(&mut self, id: NamespaceId, began: u64) {
         for seen in self.hints.values_mut() {
             if let Seen::Read { round, wanted } = seen
@@ -257,7 +257,7 @@ impl Board {
         }
     }
 
-    /// Hints of which all is done: to be deleted. A bounded number.
+    /// Returns a bounded number of hints that can be deleted.
     pub(super) fn finished(&self) -> Vec<String> {
         let is_finished = |seen: &Seen| match seen {
             Seen::Read { wanted, .. } => wanted.iter().all(|wanted| wanted.is_done),
@@ -287,7 +287,7 @@ impl Board {
     }
 }
 
-/// Whether a key lies after `after` and, where there is an end, not beyond it.
+/// Whether a key is in `(after, end]`. `None` means unbounded.
 pub(super) fn is_within(key: &str, after: Option<&str>, end: Option<&str>) -> bool {
     after.is_none_or(|after| key > after) && end.is_none_or(|end| key <= end)
 }

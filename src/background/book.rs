@@ -1,4 +1,4 @@
-//! The hints of this node: which namespaces to name next, and which hints have done their duty. Pure.
+//! This node's own dirty hints: the namespaces to publish next, and the hints that are obsolete. Pure.
 
 use std::collections::BTreeMap;
 
@@ -8,29 +8,29 @@ use crate::types::{NamespaceId, limits};
 
 type Notes = BTreeMap<NamespaceId, DirtyNote>;
 
-/// What this node has told the bucket, and what it has still to tell.
+/// This node's published and pending dirty notes.
 #[derive(Debug, Default)]
 pub(super) struct Book {
     /// Not in the bucket yet.
     pending: Notes,
-    /// By number of the hint, with its key. One without notes is to be deleted.
+    /// Published hints by number, with their keys. A hint without notes can be deleted.
     mine: BTreeMap<u64, (String, Notes)>,
-    /// Hints made in this life.
+    /// Hints created by this process.
     n: u64,
 }
 
 /// A hint to put.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Draft {
-    /// Its number.
+    /// The hint's number.
     pub(super) n: u64,
-    /// What it says.
+    /// The hint's contents.
     pub(super) hint: DirtyHint,
     notes: Notes,
 }
 
 impl Book {
-    /// Takes a note of a namespace that may be in a hint already, for an earlier flush.
+    /// Adds a note. The namespace may already be in a hint for an earlier flush.
     pub(super) fn note(&mut self, id: NamespaceId, note: DirtyNote) {
         if self.pending.len() < limits::DIRTY_NOTES_MAX {
             self.pending.insert(id, note);
@@ -43,18 +43,18 @@ impl Book {
         self.pending.contains_key(&id) || mine.any(|(_, notes)| notes.contains_key(&id))
     }
 
-    /// Whether there is something to tell the bucket.
+    /// Whether any note is unpublished.
     pub(super) fn has_pending(&self) -> bool {
         !self.pending.is_empty()
     }
 
-    /// Whether there is nothing to do until a commit leaves rows behind.
+    /// Whether there is nothing to do until a commit adds unflushed rows.
     pub(super) fn is_empty(&self) -> bool {
         self.pending.is_empty() && self.mine.is_empty()
     }
 
-    /// Strikes out notes that a flush has made void. Rows that wait for the next one make a new note: the old
-    /// hint says that they wait longer than they do. What is not open here stays: others look at it.
+    /// Removes notes that a flush made obsolete. Rows still unflushed get a new note, since the old hint overstates their age.
+    /// Notes for namespaces that are not open here stay, for other nodes to check.
     pub(super) fn reconcile(&mut self, tails: &BTreeMap<NamespaceId, OpenTail>) {
         let is_void = |id: &NamespaceId, note: &DirtyNote| {
             let tail = tails.get(id);
@@ -81,8 +81,7 @@ impl Book {
         }
     }
 
-    /// The next hint, if there is something to tell: what is pending, and the newest hint's notes where they
-    /// fit in too, so that one hint takes the place of another.
+    /// Drafts the next hint if any note is pending. Includes the newest hint's notes if they fit, so that it replaces that hint.
     pub(super) fn draft(&self, now_ms: u64) -> Option<Draft> {
         if self.pending.is_empty() {
             return None;
@@ -112,12 +111,12 @@ impl Book {
         })
     }
 
-    /// Takes it that a hint is put under `key`, or was sent and may be: a number is not used twice.
+    /// Records that a hint was sent and may have been stored, so that its number is not reused.
     pub(super) fn sent(&mut self, draft: &Draft) {
         self.n = self.n.max(draft.n.saturating_add(1));
     }
 
-    /// Takes it that a hint is in the bucket: what it names need stand in no older one.
+    /// Records that a hint was stored, and removes its namespaces from older hints.
     pub(super) fn put(&mut self, draft: Draft, key: String) {
         for id in draft.notes.keys() {
             self.pending.remove(id);
@@ -128,8 +127,8 @@ impl Book {
         self.mine.insert(draft.n, (key, draft.notes));
     }
 
-    /// Keys of hints that name nothing any more, a bounded number of them. Not while something is pending:
-    /// what an old hint named may be only there.
+    /// Returns the keys of a bounded number of obsolete hints. Empty while notes are pending: an old hint may be their only
+    /// durable record.
     pub(super) fn spent(&self) -> Vec<String> {
         if self.has_pending() {
             return Vec::new();
@@ -139,7 +138,7 @@ impl Book {
         spent.take(limits::HINTS_READ_MAX).collect()
     }
 
-    /// Takes it that hints are not in the bucket any more: deleted here, or by others who saw to all of it.
+    /// Forgets hints that were deleted, by this node or by another that processed them.
     pub(super) fn gone(&mut self, gone: impl Fn(&str) -> bool) {
         self.mine.retain(|_, (key, _)| !gone(key));
     }

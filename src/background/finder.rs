@@ -1,4 +1,4 @@
-//! The loop: hints out, hints in, namespaces seen to. What to do is decided in `book.rs` and `board.rs`.
+//! The finder loop: publishes hints, reads hints, and flushes due namespaces. `book.rs` and `board.rs` make the decisions.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,33 +18,33 @@ use crate::runtime::clock::{sleep_ms, within_ms};
 use crate::store::{GetOutcome, Listed, StoreError};
 use crate::types::{NamespaceId, NamespaceName, limits};
 
-/// The last hint at shutdown is given up after so long, milliseconds.
+/// Timeout for the final hint at shutdown, milliseconds.
 const LAST_HINT_MS: u64 = 5_000;
 const HOUR_MS: i64 = 60 * 60 * 1_000;
-/// Other nodes that read the same hint come at other times within this part of the age of rows.
+/// Nodes that read the same hint are staggered over this fraction of the flush age.
 const SPREAD_PART: u64 = 16;
 
-/// What came of namespaces that were seen to, until the next round takes it.
+/// Outcomes of finished flush attempts, drained by the next round.
 type Ended = Arc<Mutex<Vec<(NamespaceId, Result<Attended>)>>>;
 
-/// The background of one node.
+/// The background loop of one node.
 pub(super) struct Finder {
     engine: Engine,
     world: World,
     options: BackgroundOptions,
-    /// This life of this node.
+    /// A random id for this process.
     node: u128,
     book: Book,
     board: Board,
     sweep: Sweep,
     ended: Ended,
-    /// Where the next listing begins, where one request does not show all hints.
+    /// The key after which the next listing starts, if the hints span several pages.
     cursor: Option<String>,
     rounds: u64,
     next_hint_ms: u64,
     next_round_ms: u64,
     next_reap_ms: u64,
-    /// How much later than others this node sees to what it holds itself.
+    /// Jitter before this node flushes its own open tails.
     spread_ms: u64,
 }
 
@@ -75,7 +75,7 @@ impl Finder {
                 ..options
             },
         };
-        // Nodes that were started together do not ask together.
+        // Stagger the requests of nodes that started together.
         finder.next_round_ms = now.saturating_add(finder.below(interval_ms));
         finder.next_reap_ms = now.saturating_add(finder.below(options.reap_ms));
         finder.spread_ms = finder.draw_spread();
@@ -86,7 +86,7 @@ impl Finder {
         self.world.clock.monotonic_ms()
     }
 
-    /// A number below `end`, which is at least 1.
+    /// A random number below `end.max(1)`.
     fn below(&self, end: u64) -> u64 {
         (self.world.entropy.next_u128() % u128::from(end.max(1))) as u64
     }
@@ -96,8 +96,7 @@ impl Finder {
         self.below(most.max(self.options.interval_ms))
     }
 
-    /// Runs until it is stopped, and then tells of the last rows left. A step under way is dropped: all it
-    /// does may be done again, or not.
+    /// Runs until stopped, then publishes a final hint. A step in progress is cancelled: all its work is safe to repeat or skip.
     pub(super) async fn run(mut self, stop: Shutdown) {
         loop {
             let now = self.now();
@@ -116,13 +115,13 @@ impl Finder {
             }
         }
         self.take_notes();
-        // Where it fails it was told, and the sweep of another node finds what it named.
+        // A failure is already logged, and another node's sweep will find these namespaces.
         let _ = within_ms(LAST_HINT_MS, self.put_hint()).await;
     }
 
-    /// When there is something to do next, by itself.
+    /// The time of the next scheduled step.
     fn next_ms(&self) -> u64 {
-        // Once a hint may be put and there is none to put, a note wakes this up.
+        // If a hint is allowed but none is needed, the next note wakes the loop.
         match self.book.is_empty() && self.now() >= self.next_hint_ms {
             true => self.next_round_ms,
             false => self.next_round_ms.min(self.next_hint_ms),
@@ -134,7 +133,7 @@ impl Finder {
         if now >= self.next_hint_ms {
             self.take_notes();
             if !self.book.is_empty() {
-                // Before the first await: a step that is dropped must not come again at once.
+                // Set before the first await: a cancelled step must not rerun immediately.
                 self.next_hint_ms = now.saturating_add((self.options.interval_ms / 2).max(1));
                 self.hints().await;
             }
@@ -145,7 +144,7 @@ impl Finder {
         }
     }
 
-    /// Tells the bucket what this node leaves in logs, and takes back what is flushed.
+    /// Publishes a hint for this node's unflushed rows and deletes obsolete hints.
     async fn hints(&mut self) {
         self.put_hint().await;
         for key in self.book.spent() {
@@ -174,13 +173,13 @@ impl Finder {
             n: draft.n,
         });
         let bytes = dirty::encode(&draft.hint);
-        // One that fails may arrive all the same: the next has another number.
+        // A failed put may still be stored, so the next hint gets a new number.
         self.book.sent(&draft);
         match self.world.bucket.put(&key, bytes.into()).await {
             Ok(()) => {
                 self.world.metrics.finder.hints_put_total.inc();
                 let spread_ms = self.draw_spread();
-                // Whatever was seen to in this round may have looked before these rows came.
+                // An attempt started in this round may predate these rows.
                 let at = (now, self.rounds.saturating_add(1));
                 let hint = draft.hint.clone();
                 self.board.learn(key.clone(), hint, 0, spread_ms, at);
@@ -200,7 +199,7 @@ impl Finder {
         }
     }
 
-    /// Closes what is idle; looks for work and begins it.
+    /// Closes idle namespaces, then finds and starts due work.
     async fn round(&mut self) {
         if self.options.idle_ms > 0 {
             self.engine.close_idle(self.options.idle_ms);
@@ -238,8 +237,7 @@ impl Finder {
         }
     }
 
-    /// One request. What is gone is forgotten; where there are more hints than one answer shows, the next
-    /// round goes on after them.
+    /// Lists one page of hints and forgets the deleted ones. If there are more pages, the next round continues.
     async fn list(&mut self) -> Result<Vec<Listed>, StoreError> {
         let after = self.cursor.take();
         let most = limits::HINTS_LISTED_MAX;
@@ -258,7 +256,7 @@ impl Finder {
         Ok(listed)
     }
 
-    /// Reads hints that are new here.
+    /// Reads the hints that this node has not seen.
     async fn read(&mut self, listed: &[Listed]) {
         let unread: Vec<Listed> = self.board.unread(listed).into_iter().cloned().collect();
         for listed in unread {
@@ -278,7 +276,7 @@ impl Finder {
                     continue;
                 }
             };
-            // By the store's clock alone, where it has one: the clocks of nodes differ.
+            // Use only the store's clock if it has one: node clocks are skewed.
             let now = store_date.unwrap_or_else(|| self.world.clock.now());
             let age_ms = now.0.saturating_sub(listed.last_modified.0);
             let age_ms = u64::try_from(age_ms).unwrap_or(0);
@@ -293,7 +291,7 @@ impl Finder {
         }
     }
 
-    /// Reads one hint; of one that is too large only so much that its decoder sees it.
+    /// Reads a hint. An oversized one is read only far enough for the decoder to reject it.
     async fn fetch(&self, listed: &Listed) -> Result<GetOutcome, StoreError> {
         let most = limits::DIRTY_HINT_BYTES_MAX;
         let bucket = &self.world.bucket;
@@ -303,19 +301,19 @@ impl Finder {
         }
     }
 
-    /// Tells of a hint that cannot be used: what is damaged goes, what a newer version wrote stays for it.
+    /// Reports an unusable hint. A corrupt one will be deleted; one from a newer version is kept.
     fn refuse(&mut self, key: &str, error: &Error) {
         if error.kind() != ErrorKind::Corrupted {
             self.board.unknown(key);
         } else if !self.board.damaged(key) {
-            // Once more in the next round: the read may have been cut short.
+            // Retry in the next round: the read may have been truncated.
             return;
         }
         self.world.metrics.finder.hints_damaged_total.inc();
         tracing::warn!(object_key = %key, error = %error.chain(), "dirty hint cannot be used");
     }
 
-    /// Sees to what is due, each on a task of the engine: a long flush holds up nothing here.
+    /// Processes each due namespace on an engine task, so that a long flush does not block the loop.
     fn begin(&mut self) {
         if !self.engine.ready() {
             return;
@@ -329,7 +327,7 @@ impl Finder {
         }
     }
 
-    /// The sweep's share of this round.
+    /// Runs this round's share of the sweep.
     async fn sweep_on(&mut self) {
         if !self.sweep.is_on(self.now()) {
             return;
@@ -346,7 +344,7 @@ impl Finder {
         }
     }
 
-    /// Makes a hint for a namespace whose rows wait and that no hint names.
+    /// Adds a dirty note for a namespace that has unflushed rows but is in no hint.
     async fn look(&mut self, name: &NamespaceName) -> Result<()> {
         let Some(waiting) = self.engine.look_for_waiting(name).await? else {
             return Ok(());

@@ -1,9 +1,8 @@
-//! The background of a node: it tells the bucket of rows it leaves in the log, finds what others left, closes
-//! what nobody uses.
+//! A node's background loop: publishes hints about its unflushed rows, finds those of other nodes, and closes idle namespaces.
 //!
-//! Owns: the loop that does so, and what it remembers. Must not know: how a flush works, slots, HTTP. One LIST
-//! a round and none a namespace; all of it is advisory: a hint that is lost, stale or read by two nodes costs
-//! time or a request, never data. Read `finder.rs` first; `book.rs` and `board.rs` decide, and ask nothing.
+//! Owns: the loop and its state. Must not know: how a flush works, slots, HTTP. Costs one LIST per round and none per namespace.
+//! Hints are advisory: one that is lost, stale or read by two nodes costs time or a request, never data. Read `finder.rs` first;
+//! `book.rs` and `board.rs` make the decisions and do no I/O.
 
 mod board;
 mod book;
@@ -18,20 +17,20 @@ use crate::runtime::tasks::Tasks;
 use crate::types::limits;
 use finder::Finder;
 
-/// What the background may be told.
+/// Settings of the background loop.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BackgroundOptions {
-    /// Whether this node looks for what others left. It leaves hints either way.
+    /// Whether this node looks for other nodes' unflushed rows. It publishes hints either way.
     pub find: bool,
-    /// Between two rounds, milliseconds. Hints are put twice as often at most.
+    /// Interval between rounds, milliseconds. Hints are published at most twice as often.
     pub interval_ms: u64,
-    /// Between two sweeps over all names, milliseconds; 0 for never.
+    /// Interval between sweeps over all names, milliseconds; 0 for never.
     pub sweep_ms: u64,
-    /// Between two looks for dropped namespaces to remove, milliseconds.
+    /// Interval between checks for dropped namespaces to remove, milliseconds.
     pub reap_ms: u64,
-    /// Without use for so long, a namespace with nothing to flush is closed, milliseconds; 0 for never.
+    /// Idle time after which a namespace with nothing to flush is closed, milliseconds; 0 for never.
     pub idle_ms: u64,
-    /// How old rows may become before they are flushed, milliseconds: the engine's own.
+    /// Age at which rows are flushed, milliseconds. Same as the engine's setting.
     pub flush_age_ms: u64,
 }
 
@@ -48,7 +47,7 @@ impl Default for BackgroundOptions {
     }
 }
 
-/// The background of one engine. It stops where it stands when this is dropped.
+/// A handle to an engine's background loop. Dropping it aborts the loop.
 #[derive(Debug)]
 pub struct Background {
     stop: Shutdown,
@@ -64,7 +63,7 @@ impl Background {
         Self { stop, tasks }
     }
 
-    /// Ends the loop, after it has told the bucket of the last rows left; call it after the engine's `finish`.
+    /// Stops the loop after it has published a final hint. Call it after the engine's `finish`.
     pub async fn finish(&self) {
         self.stop.trigger();
         self.tasks.join_all().await;

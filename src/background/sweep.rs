@@ -1,4 +1,4 @@
-//! The walk over all names, a few in each round: it finds what no hint tells of.
+//! The sweep over all names, a few per round: finds unflushed rows that no hint covers.
 
 use std::collections::VecDeque;
 
@@ -6,35 +6,35 @@ use crate::error::Result;
 use crate::namespace::Engine;
 use crate::types::{NamespaceName, limits};
 
-/// Names asked for in one listing.
+/// Names requested per listing.
 const NAMES_A_PAGE: usize = 500;
 
-/// Where the walk is.
+/// The progress of the sweep.
 #[derive(Debug)]
 pub(super) struct Sweep {
-    /// Between two walks, milliseconds; 0 for never.
+    /// Interval between sweeps, milliseconds; 0 for never.
     every_ms: u64,
-    /// When the next walk begins.
+    /// The start time of the next sweep.
     next_ms: u64,
-    /// Names that are to be looked at.
+    /// Names listed but not yet checked.
     names: VecDeque<NamespaceName>,
     place: Place,
 }
 
-/// What is listed next.
+/// The position of the name listing.
 #[derive(Debug, PartialEq, Eq)]
 enum Place {
-    /// Nothing: no walk is under way.
+    /// No sweep is in progress.
     Rest,
-    /// The names after this one, or the first.
+    /// Continue after this name, or from the start.
     After(Option<NamespaceName>),
-    /// Nothing: all names of this walk have been listed.
+    /// All names of this sweep have been listed.
     Listed,
 }
 
 impl Sweep {
-    /// The first walk begins at a time within the period that `chance` says: nodes do not walk together, and
-    /// one that is started again and again still walks now and then.
+    /// Schedules the first sweep at an offset into the period derived from `chance`, so that nodes are staggered and one that
+    /// restarts often still sweeps occasionally.
     pub(super) fn new(now_ms: u64, every_ms: u64, chance: u128) -> Self {
         let phase_ms = (chance % u128::from(every_ms.max(1))) as u64;
         Self {
@@ -45,12 +45,12 @@ impl Sweep {
         }
     }
 
-    /// Whether this round has a share of it.
+    /// Whether a sweep is due or in progress.
     pub(super) fn is_on(&self, now_ms: u64) -> bool {
         self.every_ms > 0 && (self.place != Place::Rest || now_ms >= self.next_ms)
     }
 
-    /// The names to look at in this round. Errors: as `Engine::list`; the walk goes on in the next round.
+    /// Returns the names to check in this round. Errors: as `Engine::list`; the sweep resumes in the next round.
     pub(super) async fn next(
         &mut self,
         engine: &Engine,

@@ -1,4 +1,4 @@
-//! The background on stores in memory and in virtual time; what it decides, by itself.
+//! Tests of the background loop on in-memory stores in virtual time, and of its decisions in isolation.
 
 mod board;
 mod book;

@@ -31,7 +31,7 @@ fn ids<T>(due: Vec<(NamespaceId, T)>) -> Vec<u128> {
 
 #[test]
 fn hint_is_due_after_the_age_less_what_has_passed_and_the_turn_of_others() {
-    // Age when read, how long rows had waited before, spread: when due.
+    // (hint age, earlier wait of the rows, jitter, expected due time)
     let cases = [
         (0, 0, 0, 1_100),
         (300, 0, 0, 800),
@@ -67,7 +67,7 @@ fn namespace_is_seen_to_once_at_a_time_and_hints_of_it_are_finished_together() {
     assert_eq!(due(&mut board, 1_100), [1, 2]);
     board.began(id(1), 1);
     assert_eq!(due(&mut board, 1_100), [2]);
-    // Read after the look began: it may tell of rows that came later.
+    // Read after the attempt began, so it may cover newer rows.
     learn(&mut board, "c", &[1], 0, 2);
     board.ended(id(1), Some(Attended::Flushed), 1_200);
     assert_eq!(board.finished(), ["a"]);
@@ -95,7 +95,7 @@ fn what_came_to_nothing_is_looked_at_again_later() {
     };
     assert_eq!(end(Some(Attended::Busy), 5_000), 50);
     assert_eq!(end(Some(Attended::FlushedInPart), 6_000), 1_100);
-    // Failures wait longer each time.
+    // The backoff grows with each failure.
     assert_eq!(end(None, 10_000), 50);
     assert_eq!(end(None, 11_000), 100);
     assert_eq!(end(None, 12_000), 200);

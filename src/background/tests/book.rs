@@ -113,7 +113,7 @@ fn more_namespaces_than_one_hint_holds_are_told_in_several() {
     let second = book.draft(0).expect("notes");
     assert_eq!(second.hint, hint(most as u128..most as u128 + 10));
     put(&mut book, second);
-    // The newest has room, the oldest has not.
+    // The newest hint has room; the oldest does not.
     book.note(id(5_000), note(0, 0));
     let third = book.draft(0).expect("a note");
     assert_eq!(third.hint.namespaces.len(), 11);

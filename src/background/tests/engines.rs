@@ -1,4 +1,4 @@
-//! Nodes that share a store in memory and a virtual clock: what they find, what they ask.
+//! Nodes that share an in-memory store and a virtual clock: the work they find and the requests they send.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ use crate::types::{Clock, NamespaceName, Timestamp};
 const MINUTE_MS: u64 = 60_000;
 const HOUR_MS: u64 = 60 * MINUTE_MS;
 const INTERVAL_MS: u64 = 10_000;
-/// Age, the turn of the writer, the spread of the others, and a round or two.
+/// The flush age, the writer's grace period, the other nodes' jitter, and a round or two.
 const FOUND_MS: u64 = HOUR_MS + HOUR_MS / 16 + 5 * INTERVAL_MS;
 
 const UP: u8 = 0;
@@ -60,8 +60,7 @@ impl Clock for VirtualClock {
     }
 }
 
-/// A store of which nothing, the hints, or everything but creates fails; the age of objects is not told, so
-/// that it is what each node sees.
+/// A store that can fail hint requests, or everything but creates. It hides object ages, so each node counts from first sight.
 #[derive(Debug)]
 struct Store {
     inner: ObjectBucket,
@@ -136,7 +135,7 @@ impl Bucket for Store {
     }
 }
 
-/// One node. Dropping it ends it where it stands, as a death does.
+/// A node. Dropping it simulates a crash.
 struct Node {
     engine: Engine,
     background: Background,
@@ -186,7 +185,7 @@ impl Node {
         written.expect("a commit");
     }
 
-    /// Rows, and those of them that are in no segment.
+    /// Total and unflushed row counts.
     async fn rows(&self) -> (u64, u64) {
         let described = self.engine.describe(&name()).await.expect("described");
         (described.rows, described.unindexed_rows)
@@ -269,7 +268,7 @@ async fn hint_of_a_writer_goes_when_it_has_flushed_and_comes_with_the_next_rows(
     let second = hints(&store).await;
     assert_eq!(second.len(), 1);
     assert_ne!(first, second);
-    // The writer's own timer comes first, and nobody else opens anything.
+    // The writer's own timer fires first, and no other node opens the namespace.
     sleep_ms(FOUND_MS).await;
     assert_eq!(hints(&store).await, [""; 0]);
     assert_eq!((writer.flushes(), other.flushes(), other.open()), (0, 0, 0));
@@ -326,7 +325,7 @@ async fn idle_node_lists_once_an_interval_and_an_idle_namespace_asks_nothing() {
     let rounds = 30;
     sleep_ms(rounds * INTERVAL_MS).await;
     let asked = node.asked.snapshot() - before;
-    // And once in a while it looks for namespaces that were deleted.
+    // Plus an occasional listing of dropped namespaces.
     assert!((rounds..=rounds + 1).contains(&asked.list), "{asked:?}");
     assert_eq!(asked.requests(), asked.list);
 }
@@ -417,7 +416,7 @@ async fn damaged_hint_is_told_and_deleted_and_one_of_a_newer_version_stays() {
     assert_eq!(hints(&store).await, [key(2), key(5), strange.clone()]);
     let told = node.metrics.finder.hints_damaged_total.get();
     assert_eq!(told, 5, "each once");
-    // A hint of a namespace that is not there.
+    // A hint for a namespace that does not exist.
     sleep_ms(FOUND_MS).await;
     assert_eq!(hints(&store).await, [key(2), strange]);
     assert_eq!(node.metrics.finder.hints_damaged_total.get(), 5);
@@ -431,7 +430,7 @@ async fn two_nodes_that_find_at_once_make_one_segment() {
     writer.write(1).await;
     sleep_ms(1).await;
     drop(writer);
-    // The same chances: both come at the same time.
+    // Same seed: both nodes act at the same time.
     let nodes = [node(&store, 2), node(&store, 2)];
     sleep_ms(FOUND_MS).await;
     assert!(nodes.iter().all(|node| node.open() == 1), "both looked");
@@ -460,7 +459,7 @@ async fn store_that_fails_is_asked_again_and_the_loop_lives() {
     drop(writer);
     let other = node(&store, 2);
     sleep_ms(HOUR_MS - MINUTE_MS).await;
-    // Down when it is due, and for long.
+    // A long outage that spans the due time.
     store.down.store(ALL_DOWN, Ordering::SeqCst);
     sleep_ms(3 * HOUR_MS).await;
     assert!(other.metrics.finder.failures_total.get() > 100);

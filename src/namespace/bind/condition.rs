@@ -1,4 +1,4 @@
-//! Conditions bound to a schema, and asked of one document.
+//! Write conditions: bound to a schema and evaluated per document.
 
 use std::sync::Arc;
 
@@ -10,18 +10,18 @@ use crate::types::NamespaceSchema;
 use crate::types::condition::{Condition, Template};
 use crate::types::document::{Document, RawValue};
 
-/// A condition whose names and values have their types, as far as they do not come from the new documents.
+/// A condition whose names and values are typed, except for values taken from the new documents.
 #[derive(Debug, Clone)]
 pub enum BoundCondition {
     /// The same for every document.
     Fixed(BoundFilter),
-    /// Bound anew for each new document.
+    /// Rebound for each new document.
     Referring(Arc<dyn Template>),
 }
 
-/// Binds a condition. `first`: a new document to try it with; a delete has none.
+/// Binds a condition. `first` is a new document to validate it with; a delete has none.
 ///
-/// Errors: as `filter::bind`; `InvalidRequest` for a reference to an attribute the schema has not.
+/// Errors: as `filter::bind`; `InvalidRequest` for a reference to an attribute that is not in the schema.
 pub(super) fn bind(
     condition: &Condition,
     schema: &NamespaceSchema,
@@ -43,8 +43,8 @@ pub(super) fn bind(
 }
 
 impl BoundCondition {
-    /// Whether it holds for a current document, a batch of one row; `new` is what would change it, none for
-    /// a delete. Errors: of binding, where a value of the new document has not the type it is compared with.
+    /// Whether the condition holds for `current`, a one-row batch. `new` is the incoming document, `None` for a delete. Errors:
+    /// from binding, if a value of `new` has the wrong type for its comparison.
     pub fn holds(
         &self,
         current: &RecordBatch,

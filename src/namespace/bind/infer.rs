@@ -1,4 +1,4 @@
-//! Types of attributes nothing declared, from the first value that has one; of numbers, from all of a request.
+//! Infers the types of undeclared attributes from the first typed value or, for numbers, from all values in the request.
 
 use std::sync::Arc;
 
@@ -7,25 +7,24 @@ use crate::rows::raw::{self, Mismatch};
 use crate::types::document::{Document, RawValue};
 use crate::types::{AttributeType, NamespaceSchema, RowSet, ScalarType, VectorElement, schema};
 
-/// The one name that is inferred as a vector.
+/// The only attribute name that is inferred as a vector.
 const VECTOR: &str = "vector";
 
-/// Attributes, of integers or lists of them, that get their type from the request being bound: a float among its later
-/// values makes them floats.
+/// Attributes inferred as integers or integer lists from the current request. A later float in the request widens them.
 #[derive(Debug, Default)]
 pub(super) struct Integers(RowSet<Arc<str>>);
 
-/// Adds the attributes of the documents which the schema does not know, and the element type of lists
-/// that were empty so far. Later values that do not fit are found when rows are built.
+/// Adds unknown attributes to the schema, and infers the element type of lists that were empty so far. Mismatches in later values
+/// are detected when rows are built.
 ///
-/// `what`: how messages call the documents. `integers`: of the same request, empty for its first documents.
+/// `what` labels the documents in messages. `integers` starts empty and is shared across the calls for one request.
 pub(super) fn infer(
     grown: &mut NamespaceSchema,
     what: &str,
     documents: &[Document],
     integers: &mut Integers,
 ) -> Result<()> {
-    // Names that need no further look: most cells of a request end at this set.
+    // Fast path for most cells: names whose type is final.
     let known: Vec<String> = grown
         .attributes
         .iter()
@@ -82,7 +81,7 @@ pub(super) fn infer(
     Ok(())
 }
 
-/// Makes an attribute of integers one of floats, if the value is a float, or a list with one for a list.
+/// Widens an integer attribute to float if the value is a float or, for a list attribute, contains one.
 fn widen(grown: &mut NamespaceSchema, name: &str, value: &RawValue) -> bool {
     let Some(attribute) = grown.attributes.get_mut(name) else {
         return false;
@@ -98,8 +97,8 @@ fn widen(grown: &mut NamespaceSchema, name: &str, value: &RawValue) -> bool {
     true
 }
 
-/// The type of a list's elements: that of the first, or float where a float is among numbers. `None` for an empty list
-/// and for what is no list of scalars.
+/// The element type of a list: that of its first element, or float for mixed numbers. `None` unless the value is a non-empty list
+/// of scalars.
 fn element_of(value: &RawValue) -> Option<ScalarType> {
     match value {
         RawValue::Numbers { values, .. } if values.is_empty() => None,
@@ -146,7 +145,7 @@ fn kind_of(name: &str, value: &RawValue, list_known: bool) -> Result<AttributeTy
     })
 }
 
-/// Says where an error happened.
+/// Adds the row to an error.
 pub(super) fn at(what: &str, row: usize, document: &Document, error: &Error) -> Error {
     Error::new(
         error.kind(),
@@ -156,7 +155,7 @@ pub(super) fn at(what: &str, row: usize, document: &Document, error: &Error) -> 
     .with_detail("row", row)
 }
 
-/// Says which attribute of which row does not fit.
+/// Builds a type mismatch error that names the row and attribute.
 pub(super) fn mismatch(
     what: &str,
     row: usize,
@@ -179,7 +178,7 @@ pub(super) fn place(what: &str, row: usize, document: &Document) -> String {
         RawValue::Int(id) => format!("{what} {row} (id {id})"),
         RawValue::Uint(id) => format!("{what} {row} (id {id})"),
         RawValue::String(id) => format!("{what} {row} (id `{id}`)"),
-        // The one patch of a filter has none.
+        // A patch by filter has no id.
         RawValue::Null => what.to_owned(),
         _ => format!("{what} {row}"),
     }

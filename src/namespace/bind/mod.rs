@@ -1,6 +1,6 @@
-//! Writes given their types: ids checked, the schema grown, values turned into one batch of rows.
+//! Binds writes: validates ids, extends the schema, and converts values into one batch of rows.
 //!
-//! Must not know: what is stored already, sequences, JSON. Read `schema.rs` first, then `rows.rs`.
+//! Must not know: stored data, sequences, JSON. Read `schema.rs` first, then `rows.rs`.
 
 mod condition;
 mod infer;
@@ -19,16 +19,16 @@ use crate::types::condition::Condition;
 use crate::types::document::{Document, RawValue, WriteBatch};
 use crate::types::{AttrId, DocId, IdKind, NamespaceSchema, RowSet};
 
-/// A write whose every part has been checked against the schema it leaves behind.
+/// A write that is fully validated against its resulting schema.
 #[derive(Debug, Clone)]
 pub struct BoundWrite {
-    /// The schema after the write; equal to the one given if the write brings nothing new.
+    /// The schema after the write.
     pub schema: NamespaceSchema,
-    /// Whether it differs from the one given.
+    /// Whether the write changes the schema.
     pub schema_changed: bool,
     /// The ids of the upserts, in order.
     pub ids: Vec<DocId>,
-    /// One row per upsert, in the layout of `schema`.
+    /// The upserted rows, in the layout of `schema`.
     pub rows: RecordBatch,
     /// The patches by id.
     pub patches: BoundPatches,
@@ -36,33 +36,32 @@ pub struct BoundWrite {
     pub deletes: Vec<DocId>,
     /// The filter of documents to delete.
     pub delete_filter: Option<BoundFilter>,
-    /// The filter of documents to patch, and the one patch.
+    /// The filter of documents to patch, and the patch to apply.
     pub patch_filter: Option<(BoundFilter, BoundPatches)>,
-    /// The lists that become vectors in the documents that are patched.
+    /// List attributes to cast to vectors in the patched documents.
     pub casts: Vec<Cast>,
-    /// The condition upserts are under.
+    /// The condition on upserts.
     pub upsert_condition: Option<BoundCondition>,
-    /// The condition patches by id are under.
+    /// The condition on patches by id.
     pub patch_condition: Option<BoundCondition>,
-    /// The condition deletes by id are under.
+    /// The condition on deletes by id.
     pub delete_condition: Option<BoundCondition>,
     /// Logical bytes of `rows`.
     pub bytes: u64,
 }
 
-/// Patches with their types.
+/// Typed patches.
 #[derive(Debug, Clone)]
 pub struct BoundPatches {
-    /// The ids, in order; one that means nothing where a filter says what is patched.
+    /// The ids, in order; a single placeholder for a patch by filter.
     pub ids: Vec<DocId>,
-    /// One row per patch, in the layout of the schema but for the type of ids; null also where a patch says
-    /// nothing.
+    /// A row per patch, in the schema's layout except for the id type. Attributes that a patch omits are also null.
     pub rows: RecordBatch,
-    /// What the patches say something about.
+    /// The attributes that each patch sets.
     pub given: Vec<Given>,
 }
 
-/// Binds a write to the schema of its namespace. Nothing of it may be applied if it fails.
+/// Binds a write to the schema of its namespace. On error, no part of the write may be applied.
 ///
 /// Errors: `InvalidRequest` for everything the schema or a limit forbids; messages name the attribute,
 /// what was expected and found, and the row by index and id.
@@ -126,12 +125,12 @@ pub fn bind(current: &NamespaceSchema, write: &WriteBatch) -> Result<BoundWrite>
     })
 }
 
-/// How messages call the documents of a request.
+/// Labels for a request's documents in error messages.
 const UPSERT: &str = "upsert row";
 const PATCH: &str = "patch row";
 const PATCH_BY_FILTER: &str = "`patch_by_filter` patch";
 
-/// What is missing or too much, whatever the schema.
+/// Checks for missing or superfluous request fields, independently of the schema.
 fn check_parts(write: &WriteBatch) -> Result<()> {
     let any = write.is_upserting() || write.is_patching() || write.is_deleting();
     if !any && write.schema.is_none() {
@@ -190,7 +189,7 @@ fn casts(current: &NamespaceSchema, grown: &NamespaceSchema, write: &WriteBatch)
     lists.filter_map(cast).collect()
 }
 
-/// Vectors are replaced by whole documents only.
+/// Rejects patches to vectors, which only an upsert can replace.
 fn refuse_vectors(schema: &NamespaceSchema, what: &str, patches: &[Document]) -> Result<()> {
     let vectors: Vec<&str> = schema.vectors().iter().map(|(name, _)| *name).collect();
     if vectors.is_empty() {
@@ -212,7 +211,7 @@ fn bind_patches(
     patches: &[Document],
     ids: Vec<DocId>,
 ) -> Result<BoundPatches> {
-    // Ids of patches decide nothing: their own kind is good enough for their rows.
+    // Patch ids do not fix the namespace's id kind, so their rows use their own.
     let own = NamespaceSchema {
         id_kind: Some(ids.first().map_or(IdKind::Uint, DocId::kind)),
         ..schema.clone()

@@ -1,4 +1,4 @@
-//! Documents become one batch of rows in the layout of the grown schema.
+//! Converts documents into one batch of rows in the layout of the extended schema.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use crate::rows::raw::{self, Mismatch};
 use crate::types::document::{Document, RawValue};
 use crate::types::{AttrId, AttributeType, DocId, NamespaceSchema, RowMap, Value, limits};
 
-/// One attribute as rows are built: where it goes and what it may hold.
+/// The target column of an attribute: its position and the values it accepts.
 #[derive(Debug, Clone, Copy)]
 struct Slot {
     attr: AttrId,
@@ -23,11 +23,11 @@ struct Slot {
     filterable: bool,
 }
 
-/// Why a value cannot be stored.
+/// The reason a value cannot be stored.
 enum Refusal {
-    /// It has not the attribute's type.
+    /// The value does not have the attribute's type.
     Mismatch(Mismatch),
-    /// It is too large, or a bug.
+    /// The value is too large, or an internal error occurred.
     Other(Error),
 }
 
@@ -52,7 +52,7 @@ pub(super) fn build(
     build_rows(schema, UPSERT, documents, ids, None)
 }
 
-/// As `build`, of patches: also says which attributes each names, and asks for no vector.
+/// Like `build`, for patches: also returns the attributes that each sets, and requires no vectors.
 pub(super) fn build_patches(
     schema: &NamespaceSchema,
     what: &str,
@@ -66,7 +66,7 @@ pub(super) fn build_patches(
     Ok((ids, rows, given))
 }
 
-/// `given`: where to note which rows name which attribute; whole documents are not noted.
+/// `given` collects the rows that set each attribute; `None` for upserts.
 fn build_rows(
     schema: &NamespaceSchema,
     what: &str,

@@ -1,4 +1,4 @@
-//! What a request declares: attributes, their options, the id kind and the metric.
+//! A request's schema declarations: attributes, their options, the id kind and the metric.
 
 use crate::error::{Error, Result};
 use crate::types::document::{AttributeSpec, SchemaSpec};
@@ -21,7 +21,7 @@ pub fn bind_schema(
     Ok(grown)
 }
 
-/// Attributes of number lists that a request declares to be vectors.
+/// Numeric list attributes that a request declares to be vectors.
 pub fn lists_to_cast<'a>(
     current: &'a NamespaceSchema,
     spec: &'a SchemaSpec,
@@ -40,8 +40,8 @@ pub fn lists_to_cast<'a>(
     })
 }
 
-/// Applies declarations, but for the metric, which waits until all vectors are known. `casts`: whether lists make room for
-/// the vectors that they become.
+/// Applies all declarations except the metric, which is deferred until all vectors are known. `casts`: whether vectors may
+/// replace list attributes.
 pub(super) fn declare(
     current: &NamespaceSchema,
     spec: Option<&SchemaSpec>,
@@ -73,8 +73,8 @@ pub(super) fn declare(
     Ok(grown)
 }
 
-/// Takes an attribute away. Its number is never used again, so stored values of it belong to nothing, also
-/// where the name comes back. What is not there may be dropped: a request that is sent again changes nothing.
+/// Drops an attribute. Its id is never reused, so stored values stay unreachable even if the name is added again. Dropping a
+/// missing attribute succeeds, which keeps retries idempotent.
 fn drop_one(grown: &mut NamespaceSchema, name: &str) -> Result<()> {
     let attribute = grown.get(name);
     if attribute.is_some_and(|attribute| attribute.kind.is_vector()) {
@@ -111,7 +111,7 @@ fn declare_one(grown: &mut NamespaceSchema, name: &str, spec: &AttributeSpec) ->
         let (regex, glob) = (spec.regex == Some(true), spec.glob == Some(true));
         let fuzzy = spec.fuzzy == Some(true);
         let full_text = full_text(name, spec, None)?;
-        // What is searched by words or patterns is seldom compared as well, and that costs.
+        // Attributes for full-text or pattern search are rarely filtered on too, and the extra index is costly.
         let is_searched = regex || glob || fuzzy || full_text.is_some();
         let filterable = spec.filterable.unwrap_or(!is_searched);
         grown.add(name, spec.kind, filterable)?;
@@ -121,7 +121,7 @@ fn declare_one(grown: &mut NamespaceSchema, name: &str, spec: &AttributeSpec) ->
         }
         return Ok(());
     };
-    // `[]unknown` fits every list: it is what another namespace tells of one that was always empty there.
+    // `[]unknown` fits every list type: another namespace reports it for a list that was always empty there.
     let fits = match (existing.kind, spec.kind) {
         (AttributeType::ArrayUnknown, AttributeType::Array(_)) => {
             existing.kind = spec.kind;
@@ -146,8 +146,8 @@ fn declare_one(grown: &mut NamespaceSchema, name: &str, spec: &AttributeSpec) ->
     Ok(())
 }
 
-/// How text is searched afterwards. Errors: `InvalidRequest` for options that do not go together, and for another type
-/// than a tokenizer takes.
+/// The resulting full-text settings. Errors: `InvalidRequest` for incompatible options or a type that the tokenizer does not
+/// accept.
 fn full_text(name: &str, spec: &AttributeSpec, now: Option<FullText>) -> Result<Option<FullText>> {
     let change = match &spec.full_text {
         None => return Ok(now),
@@ -188,7 +188,7 @@ fn check_text_options(name: &str, spec: &AttributeSpec) -> Result<()> {
     }
 }
 
-/// Settles vectors and metric once everything the request brings is in the schema.
+/// Validates the vectors and sets the metric once all of the request's attributes are in the schema.
 pub(super) fn settle(
     current: &NamespaceSchema,
     grown: &mut NamespaceSchema,
@@ -237,7 +237,7 @@ pub(super) fn settle(
     }
 }
 
-/// The first write with vectors fixes which there are.
+/// Checks that no vector attribute is added after the first write with vectors.
 fn check_vectors_fixed(current: &NamespaceSchema, grown: &NamespaceSchema) -> Result<()> {
     if current.vectors().is_empty() {
         return Ok(());

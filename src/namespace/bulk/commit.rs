@@ -1,7 +1,7 @@
 //! The commit of a run: claim, upload, and a `Flush` entry in the very next slot.
 //!
-//! All that the segment depends on is read from the state of the claim: the schema, an empty tail, the rows that it replaces. The
-//! entry goes into the slot after the claim or nowhere, so put-if-absent proves that this state was still the newest.
+//! Everything the segment depends on is read from the claim's state: the schema, an empty tail, the rows it replaces. The entry
+//! may only go into the slot after the claim, so put-if-absent proves that this state was still the newest.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ use crate::telemetry::Span;
 use crate::types::document::WriteOutcome;
 
 impl Namespace {
-    /// Sorts and indexes a run. That needs no claim, and so overlaps with the upload of the run before.
+    /// Sorts and indexes a run. This needs no claim, so it overlaps with the previous run's upload.
     pub(super) async fn draft(&self, run: &Arc<Run>) -> Result<SegmentDraft> {
         let clusters = self.clusters_to_share(&self.view(), run.n_rows()).await;
         let run = Arc::clone(run);
@@ -29,7 +29,7 @@ impl Namespace {
         self.shared.compute.run_background(draft).await?
     }
 
-    /// Commits a run as one segment. Errors: `Unavailable` where another entry came first; as of a flush.
+    /// Commits a run as one segment. Errors: `Unavailable` if another entry came first; otherwise as for a flush.
     pub(super) async fn commit_run(
         self: &Arc<Self>,
         run: &Run,
@@ -75,7 +75,7 @@ impl Namespace {
         Ok(outcome)
     }
 
-    /// Uploads a run under the claim that made `view`, and commits it; returns the state after that.
+    /// Uploads a run under the claim that produced `view` and commits it. Returns the resulting state.
     async fn upload_and_commit(
         self: &Arc<Self>,
         run: &Run,
@@ -106,7 +106,7 @@ impl Namespace {
         Ok(Arc::clone(&slot.insert(log).state))
     }
 
-    /// Marks the rows of older segments as deleted that have an id of the run.
+    /// Marks rows of older segments as deleted if the run contains their ids.
     async fn replaced_by(&self, run: &Run, view: &View) -> Result<Vec<DeletionUpdate>> {
         let ranges = run
             .batches

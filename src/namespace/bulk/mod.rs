@@ -27,14 +27,14 @@ use crate::types::document::{WriteBatch, WriteOutcome};
 const MEMORY_TIMES: u64 = 6;
 /// Bytes of the first runs on a local directory, where a commit costs no round trips and larger runs are no faster.
 const LOCAL_RUN_BYTES: u64 = 14 << 20;
-/// Later runs are this part of the load so far, so that a large load leaves fewer segments to merge.
+/// Later runs are this fraction of the load so far, so that a large load leaves fewer segments to merge.
 const LOCAL_RUN_ONE_IN: u64 = 32;
 /// Longest wait for the memory of a run, milliseconds.
 pub(super) const MEMORY_WAIT_MS: u64 = 30_000;
 /// Time in which a run has to fill, milliseconds. The rest of a slower load is logged, so that it holds up neither merges nor
 /// other loads.
 const RUN_AGE_MS: u64 = 20_000;
-/// Consecutive runs that may fall back to the log until the rest of the load is logged: other writers keep the namespace busy.
+/// Consecutive runs that may fall back to the log, due to concurrent writers, before the rest of the load is logged.
 const FALLBACKS_MAX: u32 = 2;
 /// Time for which a logged write is retried, milliseconds: flushes make room within seconds.
 const PATIENCE_MS: u64 = 120_000;
@@ -68,7 +68,7 @@ struct RunOutcome {
 }
 
 impl BulkLoad {
-    /// Starts a load; the first batch creates the namespace where there is none.
+    /// Starts a load. The first batch creates the namespace if needed.
     pub fn new(engine: &Engine, name: &NamespaceName) -> Self {
         Self {
             engine: engine.clone(),
@@ -84,21 +84,20 @@ impl BulkLoad {
         }
     }
 
-    /// Takes the outcomes of the commits since the last call, those that an idempotency key repeated included.
+    /// Takes the outcomes of the commits since the last call, including idempotent replays.
     pub fn take_commits(&mut self) -> Vec<WriteOutcome> {
         std::mem::take(&mut self.commits)
     }
 
-    /// Whether batches are being buffered, so that each costs no commit.
+    /// Whether batches are buffered rather than committed individually.
     pub fn is_buffering(&self) -> bool {
         self.run.is_some()
     }
 
     /// Validates a batch, and buffers or commits it.
     ///
-    /// Errors: `InvalidRequest` with the detail `row` for a row of this batch, after which the load can go on; otherwise as
-    /// [`Engine::write`], possibly of an earlier batch. A cancelled call ends the load: some of the
-    /// first batches are written.
+    /// Errors: `InvalidRequest` with the detail `row` for a row of this batch, after which the load can continue; otherwise as
+    /// [`Engine::write`], possibly for an earlier batch. Cancellation ends the load with a prefix of its batches written.
     pub async fn write(
         &mut self,
         batch: &Arc<WriteBatch>,
@@ -147,14 +146,14 @@ impl BulkLoad {
         }
     }
 
-    /// Adds a batch to the run; `false` where it is to be logged instead.
+    /// Adds a batch to the run; `false` if it must be logged instead.
     async fn buffer(
         &mut self,
         batch: &Arc<WriteBatch>,
         key: Option<IdempotencyKey>,
     ) -> Result<bool> {
         let (shared, run_bytes) = (Arc::clone(&self.engine.shared), self.run_bytes());
-        // A small load is worth no segment of its own.
+        // A small load does not justify its own segment.
         if self.logged_bytes + self.submitted_bytes <= run_bytes / 4
             || self.fallbacks >= FALLBACKS_MAX
             || self.is_slow
@@ -219,7 +218,7 @@ impl BulkLoad {
         Ok(true)
     }
 
-    /// Starts to write the run, once the one before it is committed. Where that failed, the run is dropped: a load has no gaps.
+    /// Starts writing the run once the previous one is committed. If that failed, drops the run: a load has no gaps.
     async fn submit(&mut self) -> Result<()> {
         let Some(run) = self.run.take().map(Arc::new) else {
             return Ok(());
@@ -233,7 +232,7 @@ impl BulkLoad {
             .shared
             .tasks
             .spawn(Span::child("bulk.run").scope(async move {
-                // The client may have gone.
+                // The client may have disconnected.
                 let _ = sender.send(write_run(&engine, &name, run, draft).await);
             }));
         self.writing = Some(receiver);
@@ -298,7 +297,7 @@ async fn write_run(
         Ok::<_, Error>(())
     };
     let error = logged.await.err().map(|error| match error.detail("row") {
-        // The row is of a batch that the caller has left behind.
+        // The row number refers to an earlier batch, not the caller's current one.
         Some(_) => Error::invalid(format!(
             "the schema changed during the load: {}",
             error.message()
@@ -326,7 +325,7 @@ async fn log(
             Ok(outcome) => return Ok(outcome),
             Err(error) => error,
         };
-        // Writing a document again is no harm.
+        // Writing a document twice is harmless.
         let is_transient = matches!(
             error.kind(),
             ErrorKind::QuotaExceeded | ErrorKind::Unavailable | ErrorKind::OutcomeUnknown

@@ -13,7 +13,7 @@ use crate::runtime::Permit;
 use crate::types::document::{Document, RawValue, WriteBatch, WriteOutcome};
 use crate::types::{DocId, NamespaceSchema, RowSet, Value, WalSeq};
 
-/// Validated upserts, each id once.
+/// Validated upserts with distinct ids.
 #[derive(Debug)]
 pub(super) struct Batch {
     rows: RecordBatch,
@@ -109,7 +109,7 @@ impl Run {
         }
     }
 
-    /// An entry without rows that records its idempotency keys and its API key; `None` where it has neither.
+    /// An entry without rows that records the run's idempotency keys and API key; `None` if it has neither.
     pub(super) fn receipt(&self, id: Id16) -> Option<WriteEntry> {
         let keyed = self.batches.iter().filter_map(|batch| {
             batch.key.map(|key| KeyedRequest {
@@ -177,7 +177,7 @@ fn raw_id(id: &DocId) -> RawValue {
     }
 }
 
-/// Spells a value as a client sends it.
+/// Converts a value back to its request representation.
 fn raw(value: &Value) -> RawValue {
     match value {
         Value::Null => RawValue::Null,

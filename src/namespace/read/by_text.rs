@@ -1,4 +1,4 @@
-//! Rows in an order that looks at text: the candidates of a part by their lists first, then whatever else is compared.
+//! Ranking by text score: posting lists yield a part's candidates, then any other sort keys are read.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -21,14 +21,14 @@ use crate::rows;
 use crate::segment::{BatchRows, SegmentBatch};
 use crate::types::{AttrId, DocId, IdKind, limits};
 
-/// Rows of a part that may be in an answer, ascending, and their scores.
+/// Candidate rows of a part, ascending, and their scores.
 struct Candidates {
     rows: Arc<[u32]>,
     numbers: Numbers,
 }
 
 impl Candidates {
-    /// Rows that one clause found.
+    /// Collects the matches of a single clause.
     fn of(clause: &Clause, found: &[Scored]) -> Self {
         let scores = found.iter().map(|one| one.score).collect();
         Self {
@@ -38,7 +38,7 @@ impl Candidates {
     }
 }
 
-/// The first `k` live rows of a segment that the filter keeps, by a score that looks at text. Errors: of the reader.
+/// Returns the top `k` live, matching rows of a segment by a score that involves text. Errors: from the reader.
 pub(super) async fn ordered(
     part: &Part,
     filter: Option<&BoundFilter>,
@@ -104,7 +104,7 @@ fn not_looked_up() -> Error {
     Error::internal("a query's text was not looked up")
 }
 
-/// The first rows of some chunks of the tail in an order by text alone.
+/// Returns the top rows of a range of tail chunks, ranked by text score alone.
 pub(super) fn ordered_in_tail(
     source: &Source,
     query: &BoundQuery,
@@ -117,7 +117,7 @@ pub(super) fn ordered_in_tail(
         let chunk = &source.tail.chunks[number];
         let live = tail::visible(chunk, source, query.filter.as_ref())?;
         best.extend(ordered_in_chunk(source, (number, chunk), &live, order, k)?);
-        // What is kept is bounded by what is wanted, however many match.
+        // Bounds memory by `k`, however many rows match.
         if best.len() > 2 * k.max(limits::CHUNK_ROWS_MAX) {
             cut(&mut best);
         }
@@ -126,7 +126,7 @@ pub(super) fn ordered_in_tail(
     Ok(best)
 }
 
-/// The first `k` rows of a chunk in an order by text alone.
+/// Returns the top `k` rows of a chunk, ranked by text score alone.
 fn ordered_in_chunk(
     source: &Source,
     (number, chunk): (usize, &Chunk),
@@ -150,7 +150,7 @@ fn ordered_in_chunk(
     ranked(part, found, &ids, order, k)
 }
 
-/// The rows of a part that score as much as the `k`-th: of those that are alike ids decide.
+/// Returns the rows of a part that score at least as high as the `k`-th. Ties are broken later, by id.
 fn enough(clause: &Clause, part: PartId, live: &RowMask, k: usize) -> Result<Candidates> {
     let floor = clause.floor();
     let mut found = clause.postings(part)?.all(&clause.scorer, live)?;
@@ -164,7 +164,7 @@ fn enough(clause: &Clause, part: PartId, live: &RowMask, k: usize) -> Result<Can
     Ok(Candidates::of(clause, &found))
 }
 
-/// The first `k` of some rows in an order by text alone.
+/// Returns the top `k` candidates, ranked by text score alone.
 fn ranked(
     part: PartId,
     Candidates { rows, numbers }: Candidates,
@@ -180,7 +180,7 @@ fn ranked(
     Ok(ordered_of(part, &read, &all, order, k))
 }
 
-/// The rows that a score may find, with what their text scores.
+/// Returns the rows that a score expression can match, with their text scores.
 fn candidates(
     texts: &Texts,
     part: PartId,
@@ -199,7 +199,7 @@ fn candidates(
         true => &found,
         false => live,
     };
-    // A segment has fewer rows than a u32 counts.
+    // A segment's row count fits in a u32.
     let rows: Vec<u32> = found.iter().map(|row| row as u32).collect();
     let numbers = scored.into_iter().map(|(column, scored)| {
         let mut scored = scored.into_iter().peekable();
@@ -215,7 +215,7 @@ fn candidates(
     })
 }
 
-/// The first `k` rows of a segment by a score of text alone.
+/// Returns the top `k` rows of a segment, ranked by text score alone.
 fn first(
     texts: &Texts,
     number: usize,
@@ -234,7 +234,7 @@ fn first(
         return Ok(Candidates::of(clause, &best));
     }
     let Candidates { rows, numbers } = candidates(texts, part, live, score)?;
-    // Rows are in the order of ids: their numbers decide where scores are equal.
+    // Rows are sorted by id, so row numbers can break ties.
     let ids: Vec<DocId> = rows.iter().map(|row| DocId::Uint((*row).into())).collect();
     let batch = rows::with_numbers(&rows::of_ids(IdKind::Uint, &ids)?, numbers.clone())?;
     let mut top = OrderTop::new(Arc::clone(order), k);

@@ -1,4 +1,4 @@
-//! Gathers what a plan is chosen from: guesses from the directory of a segment, no row.
+//! Gathers the planner's cost inputs: estimates from a segment's footer, without reading rows.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -15,26 +15,26 @@ use crate::query::plan::{Known, Plan};
 use crate::query::{BoundQuery, BoundRank, BoundTotals};
 use crate::segment::{is_of_ids, is_of_tokens};
 
-/// What a filter is for.
+/// The consumer of a filter's matches.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Wanted<'a> {
-    /// The first rows.
+    /// A top-k query.
     Rows(&'a BoundQuery),
-    /// Numbers over all that match.
+    /// Aggregates over all matches.
     Totals(&'a BoundTotals),
 }
 
-/// A plan, what it was chosen from, and what may be fetched ahead.
+/// A plan, its cost inputs, and the ranges that may be prefetched.
 #[derive(Debug)]
 pub(super) struct Choice {
     pub(super) plan: Plan,
     pub(super) known: Known,
-    /// What the ranking reads of the index file.
+    /// Ranges of the index file that the ranking reads.
     ahead: Vec<Range<u64>>,
 }
 
 impl Choice {
-    /// What is fetched while the filter is answered.
+    /// Ranges to prefetch while the filter is evaluated.
     pub(super) fn ahead(&self) -> &[Range<u64>] {
         match self.plan {
             Plan::Together => &self.ahead,
@@ -43,7 +43,7 @@ impl Choice {
     }
 }
 
-/// Chooses how to search a segment. Errors: of the reader. Cancel safe.
+/// Chooses the plan for a segment. Errors: from the reader. Cancel safe.
 pub(super) async fn choose(
     part: &Part,
     filter: &BoundFilter,
@@ -69,7 +69,7 @@ pub(super) async fn choose(
     let guessed = part.compute.run_sized(n_bytes, guess).await?;
     let known = Known {
         wanted: match wanted {
-            // The first rows of the order are those of the pages before, and none of them is wanted.
+            // The top rows belong to earlier pages and are all skipped.
             Wanted::Rows(query) if query.continues => None,
             Wanted::Rows(query) => Some(query.wanted() as u64),
             Wanted::Totals(_) => None,
@@ -88,7 +88,7 @@ pub(super) async fn choose(
     })
 }
 
-/// What is known of a filter over `rows` rows of a segment.
+/// Estimates the selectivity and cost of a filter over `rows` rows of a segment.
 fn guess(footer: &Footer, segment: &Segment, filter: &BoundFilter, rows: u64) -> Known {
     let stats = &segment.stats;
     let lookup = |attr| footer.indexed(attr);
@@ -117,7 +117,7 @@ fn guess(footer: &Footer, segment: &Segment, filter: &BoundFilter, rows: u64) ->
     }
 }
 
-/// The columns that an order reads; `None` where columns do not tell it.
+/// The columns that a sort reads; `None` if columns alone do not determine the order.
 fn of_order(footer: &Footer, order: &BoundOrder) -> Option<Vec<Arc<AttributeIndex>>> {
     let RowOrder::Ids = footer.row_order();
     let keys = order.by_columns(&|attr| footer.indexed(attr))?;
@@ -128,7 +128,7 @@ fn of_order(footer: &Footer, order: &BoundOrder) -> Option<Vec<Arc<AttributeInde
     Some(columns.collect())
 }
 
-/// The columns that numbers over rows read; `None` where one is of no column.
+/// The columns that aggregates read; `None` if an attribute has no column.
 fn of_totals(footer: &Footer, totals: &BoundTotals) -> Option<Vec<Arc<AttributeIndex>>> {
     let mut columns = Vec::new();
     for attr in totals.attributes() {

@@ -1,4 +1,4 @@
-//! Exact distances from the full vectors of segments: of all rows that match, or of those that codes chose.
+//! Exact distances from the full vectors of segments, for all matching rows or for candidates selected by codes.
 
 use std::sync::Arc;
 
@@ -15,14 +15,14 @@ use crate::segment::{ResidentVectors, VectorPiece};
 use crate::vector::ivf::Candidate;
 use crate::vector::{PreparedQuery, TopK};
 
-/// Most rows of a segment that are read one by one.
+/// Maximum rows of a segment that are read individually.
 pub(super) const ROWS_LOOKED_UP_MAX: usize = 2_048;
-/// Most bytes of resident vectors that are compared on the task that asks: a few hundred microseconds.
+/// Maximum bytes of resident vectors that are re-ranked on the calling task: a few hundred microseconds.
 const RERANKED_IN_PLACE_BYTES: usize = 4 << 20;
 /// Vectors that are prefetched ahead of the one being compared.
 const AHEAD_ROWS: usize = 4;
 
-/// Compares all rows of a segment that match.
+/// Runs an exact scan over the matching rows of a segment.
 pub(super) async fn compare_part(part: &Part, wanted: Wanted<'_>) -> Result<Scanned> {
     let best = part.span().scope(compare_all(part, wanted)).await;
     Ok(Scanned::Nearest {
@@ -40,7 +40,7 @@ async fn compare_all(part: &Part, wanted: Wanted<'_>) -> Result<TopK<u32, f64>> 
     let query = PreparedQuery::new(wanted.metric, wanted.vector);
     let n_rows = mask.count();
     if n_rows <= ROWS_LOOKED_UP_MAX && is_sparse(n_rows, mask.len()) {
-        // A segment has fewer rows than a u32 counts.
+        // A segment's row count fits in a u32.
         let rows: Vec<u32> = mask.iter().map(|row| row as u32).collect();
         return compare_rows(part, &query, wanted, &rows).await;
     }
@@ -84,7 +84,7 @@ fn nearest_of(
         .collect();
     let vector = |at: usize| &vectors[at * dims..(at + 1) * dims];
     let mut offer = |row: u32, distance: f64| {
-        // An equal distance may still win by its row.
+        // A tie on distance may still win on row number.
         if distance <= best.threshold() {
             best.push(distance, row);
         }
@@ -102,7 +102,7 @@ fn nearest_of(
     }
 }
 
-/// Re-ranks the rows that codes chose by their full vectors.
+/// Re-ranks the candidates by their full vectors.
 pub(super) async fn rerank(
     indexed: &[Indexed],
     mut chosen: Vec<Candidate>,
@@ -176,7 +176,7 @@ fn compare_resident(
     distances
 }
 
-/// The nearest of some rows, ascending, by their vectors.
+/// Returns the nearest of `rows`, which are ascending, by their full vectors.
 async fn compare_rows(
     part: &Part,
     query: &PreparedQuery,

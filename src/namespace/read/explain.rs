@@ -1,4 +1,4 @@
-//! What a row's explanation says of its query as a whole.
+//! The query-level fields of a row's explanation.
 
 use std::sync::Arc;
 
@@ -9,8 +9,8 @@ use crate::query::BoundTotals;
 use crate::query::reply::{Found, Total};
 use crate::query::request::{Aggregate, Ask, Fold, Paging};
 
-/// Tells the rows that a question found which it was, and how many rows its filter left out: those are counted, by a
-/// question of their own. Errors: as of one. Cancel safe.
+/// Annotates result rows with the index of their subquery and the number of rows its filter excluded, which takes a separate
+/// count query. Errors: as for a query. Cancel safe.
 pub(super) async fn complete(
     source: &Source,
     at: usize,

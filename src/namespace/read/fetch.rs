@@ -1,4 +1,4 @@
-//! Attributes of the rows of an answer, and of documents asked for by id.
+//! Fetches the attributes of result rows, and documents by id.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -22,37 +22,37 @@ use crate::segment::{SegmentBatch, SegmentReader};
 use crate::store::cache::Purpose;
 use crate::types::{AttrId, DocId, Value};
 
-/// Rows of an answer that are weighed.
+/// Maximum result rows that are sized individually.
 const WEIGHED_MAX: usize = 64;
 
-/// Documents of fewer bytes are not counted: the turns of queries bound them.
+/// Smaller fetches reserve no memory: query permits already bound them.
 const COUNTED_BYTES_MIN: u64 = 1 << 20;
 
-/// Some rows of some segments.
+/// Rows fetched from segments.
 #[derive(Debug, Default)]
 pub(super) struct Fetched {
     batches: Vec<RecordBatch>,
-    /// By segment and row: the batch, and where in it.
+    /// Maps (segment, row) to (batch, offset).
     rows: HashMap<(usize, u32), (usize, usize)>,
-    /// Ids of rows that nothing else was wanted of.
+    /// Ids of rows for which no attribute was requested.
     ids: HashMap<(usize, u32), DocId>,
 }
 
 impl Fetched {
-    /// The number of the batch that holds a row, and where in it.
+    /// The batch number and offset of a row.
     fn place(&self, segment: usize, row: u32) -> Result<(usize, usize)> {
         self.rows.get(&(segment, row)).copied().ok_or_else(|| {
             Error::internal(format!("row {row} of segment {segment} was not fetched"))
         })
     }
 
-    /// The value of a row's attribute, where it was fetched.
+    /// The value of a fetched attribute.
     pub(super) fn value(&self, segment: usize, row: u32, attr: AttrId) -> Result<Value> {
         let (batch, at) = self.place(segment, row)?;
         Ok(rows::value_at(&self.batches[batch], attr, at))
     }
 
-    /// The id of a row, where ids were fetched.
+    /// The id of a row. Ids must have been fetched.
     pub(super) fn id(&self, segment: usize, row: u32) -> Result<DocId> {
         if let Some(id) = self.ids.get(&(segment, row)) {
             return Ok(id.clone());
@@ -62,7 +62,7 @@ impl Fetched {
     }
 }
 
-/// Reads ids of rows of segments, and some attributes: where there are none, the index files tell the ids.
+/// Reads the ids and `attrs` of segment rows. If `attrs` is empty, the ids come from the index files.
 pub(super) async fn with_ids(
     source: &Source,
     mut wanted: BTreeMap<usize, Vec<u32>>,
@@ -89,7 +89,7 @@ pub(super) async fn with_ids(
     Ok(Fetched { ids, ..fetched })
 }
 
-/// Reads rows of segments, by number of the segment; one read of columns for each.
+/// Reads rows, keyed by segment number, with one column read per segment.
 pub(super) async fn from_segments(
     source: &Source,
     wanted: BTreeMap<usize, Vec<u32>>,
@@ -142,7 +142,7 @@ async fn read(
     read.map_err(|error| of_segment(error, reader.segment()))
 }
 
-/// Makes the rows of an answer.
+/// Builds the result rows.
 pub(super) async fn rows(
     source: &Source,
     query: &Arc<BoundQuery>,
@@ -154,7 +154,7 @@ pub(super) async fn rows(
             let winners = page(query, winners);
             let columns = wanted(query);
             let attrs = columns.attrs();
-            // A value may be computed from nothing but the rows there are.
+            // A computed value may read no column but still needs its rows.
             let with_id = columns.id || (attrs.is_empty() && !query.compute.is_empty());
             let mut rows: BTreeMap<usize, Vec<u32>> = BTreeMap::new();
             for winner in &winners {
@@ -179,7 +179,7 @@ pub(super) async fn rows(
     compute.run_sized(bytes, work).await?
 }
 
-/// Memory for the documents of an answer, going by how large those of their segments are on average.
+/// Reserves memory for the result documents, estimated from each segment's average row size.
 async fn work(source: &Source, rows: &BTreeMap<usize, Vec<u32>>) -> Result<Option<Permit>> {
     let bytes = rows.iter().map(|(number, rows)| {
         let segment = source.segments.get(*number).map(SegmentReader::segment);
@@ -193,7 +193,7 @@ async fn work(source: &Source, rows: &BTreeMap<usize, Vec<u32>>) -> Result<Optio
     }
 }
 
-/// How many bytes the rows of an answer are made from; many rows are not weighed one by one.
+/// Estimates the input bytes of the result rows; `u64::MAX` if there are too many to size individually.
 fn weight(
     source: &Source,
     query: &BoundQuery,
@@ -203,7 +203,7 @@ fn weight(
     if query.is_bare() && !source.explains {
         return Ok(size_of_val(winners) as u64);
     }
-    // What a computed value costs has no small bound.
+    // Computed values can be arbitrarily expensive.
     if winners.len() > WEIGHED_MAX || !query.compute.is_empty() {
         return Ok(u64::MAX);
     }
@@ -218,7 +218,7 @@ fn weight(
     weights.sum()
 }
 
-/// The columns that the rows of an answer are made from.
+/// The columns needed to build the result rows.
 pub(super) fn wanted(query: &BoundQuery) -> Columns {
     let mut columns = Columns::default();
     columns
@@ -242,13 +242,13 @@ fn made(
     fetched: &Fetched,
 ) -> Result<Vec<Row>> {
     let mut rows = Vec::with_capacity(winners.len());
-    // By the batch a winner lies in: which winner, and where it lies there.
+    // Per source batch: the index of each winner and its offset in the batch.
     let mut places: BTreeMap<(bool, usize), Vec<(usize, u32)>> = BTreeMap::new();
     for (at, winner) in winners.iter().enumerate() {
         let attributes = match winner.place {
             _ if query.is_bare() => Vec::new(),
             Place::Tail { chunk, row } => {
-                // A chunk has far fewer rows than a u32 counts.
+                // A chunk's row count fits in a u32.
                 places
                     .entry((true, chunk))
                     .or_default()
@@ -307,7 +307,7 @@ fn made(
     Ok(rows)
 }
 
-/// How a row came here, but for what only its request knows.
+/// Explains a row's rank. The query-level fields are filled in later.
 fn explanation(source: &Source, rank: usize, winner: &Winner) -> Result<Explanation> {
     let terms = source
         .texts
@@ -331,8 +331,7 @@ fn included(query: &BoundQuery, batch: &RecordBatch, row: usize) -> Vec<(Arc<str
 }
 
 impl Namespace {
-    /// Finds the documents of ids that the segments of a view hold, with these attributes. Errors: of the
-    /// readers. Cancel safe.
+    /// Looks up documents by id in the segments of a view, reading `attrs`. Errors: from the readers. Cancel safe.
     pub(in crate::namespace) async fn documents(
         &self,
         view: &View,
@@ -347,10 +346,10 @@ impl Namespace {
     }
 }
 
-/// Finds the live documents of ids in segments: for each a batch of one row with `id` and those of `attrs`
-/// that its segment has (the others read as null). An id that no segment holds alive is left out.
+/// Looks up live documents by id. Each is a one-row batch with `id` and those `attrs` that its segment has (the others read as
+/// null). Ids that are live in no segment are omitted.
 ///
-/// `live` says for each segment which rows are visible. Errors: of the readers. Cancel safe.
+/// `live` holds the visible rows of each segment. Errors: from the readers. Cancel safe.
 pub(super) async fn documents(
     segments: &[SegmentReader],
     live: &[Arc<RowMask>],

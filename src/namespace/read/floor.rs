@@ -1,4 +1,4 @@
-//! Segments whose measured recall stays under the floor are searched more widely.
+//! Recall floor: searches probe more clusters in segments whose measured recall is too low.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,23 +10,23 @@ use crate::error::Result;
 use crate::query::reply::Row;
 use crate::types::{AttrId, DocId};
 
-/// The recall that a search of each segment is to have.
+/// Minimum acceptable recall per segment.
 const FLOOR: f64 = 0.95;
-/// Nearest rows of a segment that it is judged by.
+/// True nearest neighbours to sample in a segment before its recall is evaluated.
 const JUDGED_BY: u64 = 200;
-/// How often the share of rows that may be missed is halved at most: to a thirty-second.
+/// Maximum number of times the target miss rate is halved: down to 1/32.
 const HALVINGS_MAX: i32 = 5;
-/// Segments that are remembered; beyond them any is forgotten, and measured anew.
+/// Maximum segments tracked. Beyond that, an arbitrary one is evicted and measured again.
 const SEGMENTS_MAX: usize = 4_096;
 
-/// An attribute of a segment, which is named by the hash of its index file.
+/// The hash of a segment's index file, and a vector attribute.
 type Searched = (u128, AttrId);
 
-/// What was measured of segments.
+/// Recall measurements per segment.
 #[derive(Debug, Default)]
 pub(in crate::namespace) struct RecallFloor {
     tallies: Mutex<BTreeMap<Searched, Tally>>,
-    /// Whether any segment is searched more widely: until then no search takes the lock.
+    /// Whether any segment's search has been widened. Until then, searches skip the lock.
     is_widened: AtomicBool,
 }
 
@@ -38,7 +38,7 @@ struct Tally {
 }
 
 impl RecallFloor {
-    /// The share of the nearest rows that a search of a segment is to aim at, so that it misses `missed` of them.
+    /// The miss rate to target in a segment so that the actual rate is `missed`.
     pub(super) fn aim(&self, searched: Searched, missed: f64) -> f64 {
         if !self.is_widened.load(Ordering::Relaxed) {
             return missed;
@@ -51,8 +51,8 @@ impl RecallFloor {
         missed / 2_f64.powi(halvings)
     }
 
-    /// Counts rows of a segment that are among the nearest, and those of them that a search found. Gives the recall
-    /// of the segment where that is too low, and it is searched more widely from now on.
+    /// Records that a search found `found` of `all` true nearest neighbours in a segment. If the segment's recall is too low,
+    /// widens later searches and returns that recall.
     fn count(&self, searched: Searched, found: u64, all: u64) -> Option<f64> {
         let mut tallies = self.tallies.lock();
         if tallies.len() >= SEGMENTS_MAX && !tallies.contains_key(&searched) {
@@ -65,7 +65,7 @@ impl RecallFloor {
             return None;
         }
         let recall = tally.found as f64 / tally.all as f64;
-        // What follows is measured by itself: it may be searched otherwise.
+        // Start a new sample: the search width may change.
         (tally.found, tally.all) = (0, 0);
         let is_low = recall < FLOOR && tally.halvings < HALVINGS_MAX;
         tally.halvings += i32::from(is_low);
@@ -74,7 +74,7 @@ impl RecallFloor {
     }
 }
 
-/// Counts for each segment which of its rows among the `nearest` a search for `attr` found. Errors: of the readers.
+/// Records per segment how many of the `nearest` rows a search on `attr` found. Errors: from the readers.
 pub(super) async fn count(
     source: &Source,
     attr: AttrId,
@@ -118,7 +118,7 @@ mod tests {
         assert_eq!(floor.count(good, 10, 10), None);
         assert_eq!(floor.count(bad, 9, 10), Some(0.9));
         assert_eq!((floor.aim(good, 0.02), floor.aim(bad, 0.02)), (0.02, 0.01));
-        // Measured anew, it is well now, and stays as it is.
+        // The next sample meets the floor, so the target is unchanged.
         assert_eq!(floor.count(bad, 199, 200), None);
         assert_eq!(floor.aim(bad, 0.02), 0.01);
         for _ in 0..10 {
@@ -131,7 +131,7 @@ mod tests {
     fn segments_beyond_the_bound_are_forgotten() {
         let floor = RecallFloor::default();
         for hash in 0..2 * SEGMENTS_MAX as u128 {
-            // Too few to be judged by: these are remembered too.
+            // Samples too small to evaluate are tracked too.
             floor.count((hash, AttrId(1)), 0, 1);
         }
         assert_eq!(floor.tallies.lock().len(), SEGMENTS_MAX);

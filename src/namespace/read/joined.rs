@@ -1,7 +1,7 @@
 //! Segments that are searched as one index in memory.
 //!
-//! Each segment has clusters of its own, and a part of the nearest rows in them. Where segments are searched often, their codes are
-//! joined behind the answers: then a search looks into the clusters of one index, a fraction of what it looks at in each segment.
+//! Each segment has its own clusters, which hold only some of the nearest rows. The codes of frequently searched segments are
+//! joined in the background. A search then probes a single index, at a fraction of the cost of probing each segment.
 
 use std::cell::LazyCell;
 use std::pin::pin;
@@ -23,56 +23,56 @@ use crate::telemetry::Span;
 use crate::types::AttrId;
 use crate::vector::ivf::{Candidate, Joint, Matching, Place, Search, SlotFilter};
 
-/// Matching rows that are looked up in the time that a cluster takes to be picked from.
+/// Row lookups that cost as much as picking the matches from one cluster.
 const ROWS_A_CLUSTER: usize = 2;
-/// Rows for each one that matches, from which on the codes of others are hardly looked at.
+/// If at most one row in this many matches, the codes of the others are mostly skipped.
 const PICKED_ONE_IN: usize = 32;
 
-/// The share of the joined rows that a filter leaves at most for an index of them; and of the memory of joined codes that all such
-/// indexes may take besides.
+/// A filter gets a partial index if it matches at most one in this many joined rows. Together, these indexes may add the same
+/// fraction to the memory of the joined codes.
 const PARTIAL_ONE_IN: usize = 8;
 
 /// The share of that memory that slot filters may take.
 const SLOT_FILTERS_ONE_IN: u64 = 32;
-/// Rows that are marked in a slot filter in the time that one takes to be indexed.
+/// Rows that can be marked in a slot filter for the cost of indexing one.
 const MARKED_A_ROW: usize = 100;
 
-/// The joined codes of some segments.
+/// The joined codes of a set of segments.
 #[derive(Debug)]
 pub(in crate::namespace) struct Together {
     joint: Joint,
     partial: PartialIndexes<Joint>,
-    /// Partial indexes beyond that share. The cache owns them, in memory that it has to spare.
+    /// Partial indexes of broader filters. The cache owns them and keeps them in spare memory.
     large: PartialIndexes<Weak<Joint>>,
     slot_filters: PartialIndexes<SlotFilter>,
     /// The hash of each segment's index file.
     members: Vec<u128>,
 }
 
-/// Segments of a search whose codes are joined.
+/// The segments of a search that share a joined index.
 #[derive(Debug)]
 pub(super) struct Joined {
     together: Arc<Together>,
-    /// Each with its place among the members.
+    /// Each segment with its position among the members.
     segments: Vec<(usize, Indexed)>,
 }
 
-/// Way to the nearest of the rows that match, among joined ones.
+/// The strategy for finding the nearest matching rows in a joined index.
 #[derive(Debug)]
 enum Way {
-    /// By an index of these rows.
+    /// Search a partial index of the matches.
     Partial(Arc<Joint>),
-    /// By the code of each: there are few.
+    /// Score the code of each match, as there are few.
     LookUp,
-    /// By the slot filter that is kept of them.
+    /// Probe clusters through a cached slot filter.
     Slots(Arc<SlotFilter>),
-    /// By a slot filter that is made for this search.
+    /// Probe clusters through a slot filter built for this search.
     Pick,
-    /// By all codes of the clusters near the query.
+    /// Scan all codes of the clusters near the query.
     LookThrough,
 }
 
-/// A partial index or a slot filter to be made, of the rows that a filter leaves.
+/// A pending build of a partial index or slot filter over a filter's matches.
 #[derive(Debug)]
 pub(super) struct PartialBuild {
     together: Arc<Together>,
@@ -88,7 +88,7 @@ enum BuildKind {
     SlotFilter,
 }
 
-/// The joined codes that have those of a segment, and its place among the members.
+/// Returns the joined index that contains a segment, and the segment's position among its members.
 pub(in crate::namespace) fn together(
     reader: &SegmentReader,
     attribute: AttrId,
@@ -101,9 +101,9 @@ pub(in crate::namespace) fn together(
     Some((found, place))
 }
 
-/// Keeps the joined codes of some segments, and lets those of each go.
+/// Caches the joined codes of `segments` and releases their individual codes.
 pub(super) fn keep(joint: Joint, segments: &[SegmentReader], attribute: AttrId) {
-    // Each segment leads to them, and counts its share.
+    // Each segment's key maps to the index and is charged an equal share.
     let n_bytes = joint.memory_bytes()
         + joint.memory_bytes() / PARTIAL_ONE_IN as u64
         + joint.memory_bytes() / SLOT_FILTERS_ONE_IN;
@@ -127,7 +127,7 @@ fn key(reader: &SegmentReader, attribute: AttrId) -> Arc<str> {
     format!("{}#{}/joined", reader.segment().index.path, attribute.0).into()
 }
 
-/// Takes those out of `indexed` that are joined with others.
+/// Removes the joined segments from `indexed` and groups them by joined index.
 pub(super) fn take(indexed: &mut Vec<Indexed>, attribute: AttrId) -> Vec<Joined> {
     let mut joined: Vec<Joined> = Vec::new();
     let mut apart: Vec<Indexed> = Vec::new();
@@ -150,8 +150,8 @@ pub(super) fn take(indexed: &mut Vec<Indexed>, attribute: AttrId) -> Vec<Joined>
     joined
 }
 
-/// Puts segments back among `indexed` where those that a filter leaves have few of the joined rows: their own clusters hold less
-/// that cannot match.
+/// Moves segments back to `indexed` if those that survived pruning hold few of the joined rows: their own clusters contain fewer
+/// rows that cannot match.
 pub(super) fn put_back(joined: &mut Vec<Joined>, indexed: &mut Vec<Indexed>) {
     const ONE_IN: usize = 4;
     joined.retain_mut(|joined| {
@@ -168,7 +168,7 @@ pub(super) fn put_back(joined: &mut Vec<Joined>, indexed: &mut Vec<Indexed>) {
     });
 }
 
-/// Finds the nearest rows of segments that are joined. Errors: of the readers, naming the segment. Cancel safe.
+/// Finds the nearest rows in joined segments. Errors: from the readers, naming the segment. Cancel safe.
 pub(super) async fn search(joined: Vec<Joined>, wanted: Wanted<'_>) -> Result<Vec<Scanned>> {
     let joined = match <[Joined; 1]>::try_from(joined) {
         Ok([only]) => return only.search(wanted).await,
@@ -200,7 +200,7 @@ impl Joined {
         };
         let clusters = joint.clusters();
         let near = clusters.clusters_near_matching(wanted.count, matching, missed);
-        // An index has no cluster where no row that matches has a vector.
+        // An index has no clusters if no matching row has a vector.
         let last = clusters.len().checked_sub(1);
         let all = last.map_or(0, |last| clusters.scan_range(last).end);
         let n_bytes = all / clusters.len().max(1) * near;
@@ -234,7 +234,7 @@ impl Joined {
         span.scope(pin!(rerank(&segments, found, wanted))).await
     }
 
-    /// Chooses a way to the `wanted` nearest rows. Notes a filter that comes so often that an index of its rows pays.
+    /// Chooses a search strategy. Schedules an index build for a filter that recurs often enough to amortize it.
     fn way(&self, wanted: Wanted<'_>, missed: f64) -> Way {
         let (clusters, matching) = (self.together.joint.clusters(), self.matching());
         let masks = LazyCell::new(|| self.masks());
@@ -305,12 +305,12 @@ impl Joined {
         }
     }
 
-    /// Rows that match, of all segments.
+    /// The number of matching rows across all segments.
     fn matching(&self) -> usize {
         self.segments.iter().map(|(_, one)| one.matching).sum()
     }
 
-    /// Looks through the clusters near the query; gives also the bytes of codes that were looked at.
+    /// Probes the clusters near the query. Also returns the bytes of codes scanned.
     fn look_through(&self, search: Search) -> (Vec<Candidate>, usize) {
         let joint = &self.together.joint;
         let mut live = vec![None; self.together.members.len()];
@@ -321,7 +321,7 @@ impl Joined {
             let (member, row) = joint.row(number);
             live[member].is_some_and(|live| live.contains(row as usize))
         };
-        // Numbers of rows do not tell: some may have no vector.
+        // Comparing total row counts is not enough: some rows may have no vector.
         let is_whole = |(_, one): &(usize, Indexed)| one.matching == one.part.live.len();
         let all = self.segments.len() == live.len() && self.segments.iter().all(is_whole);
         let matches = if all {
@@ -340,7 +340,7 @@ impl Joined {
             .collect()
     }
 
-    /// Looks at the code of each row that matches.
+    /// Scores the code of each matching row.
     fn look_up(&self, mut search: Search) -> (Vec<Candidate>, usize) {
         let joint = &self.together.joint;
         let mut places: Vec<Place> = places(joint, &self.masks()).collect();
@@ -351,7 +351,7 @@ impl Joined {
         (search.finish(), n_bytes)
     }
 
-    /// Names the segments of rows that were found among those of all.
+    /// Maps candidates from joined row numbers to segment and row.
     fn of_segments(&self, found: Vec<Candidate>) -> Vec<Candidate> {
         let found = found.into_iter().filter_map(|found| {
             let (member, row) = self.together.joint.row(found.row);
@@ -370,7 +370,7 @@ impl Joined {
 }
 
 impl PartialBuild {
-    /// Makes it, and keeps it beside the joined codes. Errors: of the pool.
+    /// Runs the build and caches the result with the joined codes. Errors: from the pool.
     pub(super) async fn run(self, compute: &ComputePool) -> Result<()> {
         let make = move || {
             let (
@@ -423,10 +423,10 @@ impl PartialBuild {
     }
 }
 
-/// Places of the rows in some masks.
+/// The index positions of the rows in `masks`.
 fn places(joint: &Joint, masks: &Masks) -> impl Iterator<Item = Place> {
     masks.iter().flat_map(|(member, mask)| {
-        // A segment has fewer rows than a u32 counts.
+        // A segment's row count fits in a u32.
         let numbers = mask.iter().map(|row| joint.number(*member, row as u32));
         numbers.filter_map(|number| joint.slots().place(number))
     })

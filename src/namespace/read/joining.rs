@@ -1,4 +1,4 @@
-//! Segments that are searched often come to be joined: which, when, and how.
+//! Selects frequently searched segments and builds their joined index.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -18,12 +18,11 @@ use crate::types::{AttrId, NamespaceId};
 use crate::vector::ivf::{Assignment, ClusterBytes, Clusters, Joint, Source};
 use crate::vector::rabitq::Space;
 
-/// Rows that are joined already for each one that is not, at most, for all to be joined anew, which takes seconds.
-/// New segments are searched beside the others until there are so many.
+/// Maximum ratio of joined to unjoined rows at which the index is rebuilt, which takes seconds. Until then, new segments are
+/// searched separately.
 const JOINED_A_ROW: usize = 8;
 
-/// Rows of a segment from which on it is joined by itself: its clusters in memory are smaller than those that are stored, which
-/// halves the time of a search.
+/// Minimum rows for a segment to be joined on its own: in-memory clusters are smaller than stored ones, which halves search time.
 const ROWS_ALONE: usize = 1 << 13;
 
 /// Segments whose codes are to be joined.
@@ -33,7 +32,7 @@ pub(super) struct Group {
     segments: Vec<(SegmentReader, Arc<VectorClusters>)>,
 }
 
-/// Notes segments to be joined, joined already or not: once all were searched often.
+/// Schedules a join once all unjoined segments of a group are hot. Segments that are already joined are included.
 pub(super) fn note(apart: &[Indexed], joined: &[Joined], attribute: AttrId) {
     let is_joinable = |a: &Indexed, b: &Indexed| {
         let (a, b) = (&a.clusters, &b.clusters);
@@ -70,7 +69,7 @@ pub(super) fn note(apart: &[Indexed], joined: &[Joined], attribute: AttrId) {
     }
 }
 
-/// Whether it pays to join so many segments, where `new` of their rows are not joined yet.
+/// Whether a join is worthwhile when `new` of the segments' `rows` are not joined yet.
 fn is_due(segments: usize, rows: usize, new: usize) -> bool {
     (segments > 1 || rows >= ROWS_ALONE) && rows - new <= JOINED_A_ROW * new
 }
@@ -104,11 +103,11 @@ impl Source for Held {
 }
 
 impl Group {
-    /// Joins the codes, evicts those of each segment, and loads the full vectors. Does nothing where memory has no room for them.
+    /// Joins the codes, evicts the per-segment codes, and loads the full vectors. Does nothing if the codes do not fit in memory.
     ///
-    /// Clusters that a server found before are taken from the bucket, and new ones left there.
+    /// Reuses a clustering stored in the bucket, and stores a newly trained one there.
     ///
-    /// Errors: of the readers, for codes that are not in memory any more; of the store. Cancel safe.
+    /// Errors: from the readers, when reloading evicted codes; from the store. Cancel safe.
     pub(super) async fn join(self, shared: &Shared, id: NamespaceId) -> Result<()> {
         let Self {
             attribute,
@@ -121,7 +120,7 @@ impl Group {
             .iter()
             .map(|(_, clusters)| clusters.codes_bytes())
             .sum();
-        // Centroids, and where each row lies, come to them.
+        // The extra eighth is for centroids and row positions.
         if all + all / 8 > first.cache().codes_room_bytes() {
             return Ok(());
         }
@@ -145,7 +144,7 @@ impl Group {
                 codes,
             });
         }
-        // There are two of each code until those of the segments go.
+        // Each code exists twice until the per-segment codes are released.
         let work = first.cache().reserve_work(all).await?;
         let key = path::joined(id, attribute);
         let known = known(&*shared.bucket, &key).await;
@@ -164,7 +163,7 @@ impl Group {
             let found = (!is_kept).then(|| {
                 format::joined::encode(&JoinedClusters {
                     members,
-                    // Vectors have far fewer dimensions than a u32 counts.
+                    // The dimension count fits in a u32.
                     padded_dims: space.padded_dims() as u32,
                     assignment: joint.assignment(),
                 })
@@ -187,7 +186,7 @@ impl Group {
     }
 }
 
-/// Reads the clusters that a server found before; `None` where there are none that can be read: they are found anew.
+/// Reads the stored clustering; `None` if it is missing or unreadable and must be retrained.
 async fn known(bucket: &dyn Bucket, key: &str) -> Option<JoinedClusters> {
     let bytes = bucket.get(key).await.ok()?.into_bytes()?;
     match format::joined::decode(key, &bytes) {
@@ -199,7 +198,7 @@ async fn known(bucket: &dyn Bucket, key: &str) -> Option<JoinedClusters> {
     }
 }
 
-/// The clusters that rows of some segments are known to be in; `None` where new ones are to be trained.
+/// Maps the stored cluster assignment onto `members`; `None` if the clusters must be retrained.
 fn assignment(known: JoinedClusters, members: &[(u128, u32)], space: &Space) -> Option<Assignment> {
     let mut rest = &known.assignment.clusters[..];
     let mut by_member = HashMap::new();
@@ -228,7 +227,7 @@ fn assignment(known: JoinedClusters, members: &[(u128, u32)], space: &Space) -> 
     suits.then_some(assignment)
 }
 
-/// Whether a server has joined a segment with others before, as far as the bucket tells.
+/// Whether the clustering stored in the bucket includes this segment.
 pub(super) async fn was_joined(
     bucket: &dyn Bucket,
     id: NamespaceId,

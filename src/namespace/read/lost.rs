@@ -1,4 +1,4 @@
-//! What it means that an object of a view is gone or damaged: replaced meanwhile, or lost.
+//! Classifies a missing or corrupt object of a view: concurrently replaced, or lost.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,37 +9,37 @@ use crate::lsm::{Segment, SegmentId};
 use crate::namespace::handle::{Namespace, View};
 use crate::query::reply::Degraded;
 
-/// How often a read starts over on a newer state because an object of its own is gone.
+/// Maximum times a read restarts on a newer state because an object is missing.
 pub(in crate::namespace) const RESTARTS_MAX: u32 = 2;
 
-/// What became of an object that was not there.
+/// The reason an object is missing.
 #[derive(Debug)]
 pub(in crate::namespace) enum Gone {
-    /// The state read since does not refer to it: start over on this view.
+    /// The newer state no longer references it: restart on this view.
     Replaced(Arc<View>),
-    /// The state read since refers to it still: data is lost.
+    /// The newer state still references it: data is lost.
     Lost(Error),
 }
 
-/// Whether an error says that an object is not there.
+/// Whether an error reports a missing object.
 pub(in crate::namespace) fn is_missing(error: &Error) -> bool {
     error.code() == "object_missing"
 }
 
 impl Namespace {
-    /// Asks a newer state what it means that an object is not there.
+    /// Refreshes the state to classify a missing object.
     ///
-    /// Objects are made before a state refers to them and deleted after none does. So one that was missing,
-    /// and that a state read afterwards refers to, is lost. Errors: as `refresh`. Cancel safe.
+    /// Objects are created before any state references them and deleted only after none does, so a missing object that a later
+    /// state references is lost. Errors: as `refresh`. Cancel safe.
     pub(in crate::namespace) async fn gone(&self, error: Error) -> Result<Gone> {
         let newest = self.refresh().await?;
         Ok(judge(error, &newest))
     }
 }
 
-/// As `Namespace::gone`, by a view of a state that was read after the object was missed.
+/// Like `Namespace::gone`, given a view that was read after the object was found missing.
 pub(in crate::namespace) fn judge(error: Error, newest: &Arc<View>) -> Gone {
-    // Of a namespace that was dropped meanwhile everything goes, and its newest state says so.
+    // Dropping a namespace deletes all its objects, and the newest state reports the drop.
     if newest.state.life != Life::Live {
         return Gone::Replaced(Arc::clone(newest));
     }
@@ -63,7 +63,7 @@ pub(in crate::namespace) fn judge(error: Error, newest: &Arc<View>) -> Gone {
     Gone::Lost(of_segment(lost, segment))
 }
 
-/// Says of an error about objects which segment cannot be read for it. Other errors stay as they are.
+/// Attaches the segment id to a corruption or missing-object error. Other errors pass through.
 pub(in crate::namespace) fn of_segment(error: Error, segment: &Segment) -> Error {
     let about_objects = error.kind() == ErrorKind::Corrupted || is_missing(&error);
     let named = error.details().iter().any(|(name, _)| *name == "segment");
@@ -81,7 +81,7 @@ pub(in crate::namespace) fn segment_in(error: &Error, view: &View) -> Option<Seg
     ids.find(|id| id.to_string() == *named)
 }
 
-/// What an answer of a view lacks without some segments.
+/// Describes the data missing from a response that skips the segments in `left_out`.
 pub(super) fn degraded(view: &View, left_out: &BTreeSet<SegmentId>) -> Option<Degraded> {
     let segments = view.state.segments.iter();
     let lost: Vec<&Arc<Segment>> = segments

@@ -1,4 +1,4 @@
-//! Which documents a filter matches: tail and segments together, ids only.
+//! Finds the ids of the documents that match a filter, across the tail and the segments.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use crate::rows;
 use crate::segment::SegmentBatch;
 use crate::types::DocId;
 
-/// Ids collected beyond those wanted before the largest are let go.
+/// Excess ids collected before the largest are discarded.
 const SLACK: usize = 65_536;
 
 /// The smallest ids found so far, `most` of them.
@@ -43,10 +43,9 @@ impl Smallest {
 }
 
 impl Namespace {
-    /// Finds the ids of the documents of a view that a filter matches, ascending, the first `most` of them;
-    /// and whether there are more.
+    /// Returns the first `most` ids that match a filter in a view, ascending, and whether there are more.
     ///
-    /// Errors: of the readers. Cancel safe.
+    /// Errors: from the readers. Cancel safe.
     pub(in crate::namespace) async fn matching(
         self: &Arc<Self>,
         view: &View,
@@ -89,7 +88,7 @@ async fn in_tail(source: &Source, filter: &BoundFilter) -> Result<Vec<DocId>> {
     source.compute.run(work).await?
 }
 
-/// The ids of the live rows of a segment that a filter keeps.
+/// The ids of a segment's live rows that match a filter.
 async fn in_segment(part: Part, filter: &BoundFilter, verdict: Verdict) -> Result<Vec<DocId>> {
     let segment = Arc::clone(part.reader.segment());
     let found = in_part(part, filter, verdict).await;
@@ -130,7 +129,7 @@ mod tests {
                 most: 2,
                 more: false,
             };
-            // Cut on the way where they are too many, and at the end once more.
+            // Truncated during collection if there are too many, and again at the end.
             found.extend((0..n_ids).rev().map(DocId::Uint));
             found.cut();
             assert_eq!(found.ids, [0, 1].map(DocId::Uint), "{n_ids}");

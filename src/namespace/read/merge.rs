@@ -1,4 +1,4 @@
-//! The best of the tail and of every segment become the best of all.
+//! Merges the top rows of the tail and of each segment into the global top-k.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use crate::query::reply::Dist;
 use crate::types::{AttrId, DocId};
 use crate::vector::TopK;
 
-/// A row of the answer: where it lies, its id, how far it is.
+/// A result row: its address, id and distance.
 #[derive(Debug, Clone)]
 pub(super) struct Winner {
     pub(super) place: Place,
@@ -21,13 +21,13 @@ pub(super) struct Winner {
     pub(super) dist: Option<Dist>,
 }
 
-/// A row in an order: comparable with those of any other source.
+/// A row with its sort key, comparable across parts.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Ordered {
     pub(super) key: SortKey,
     pub(super) place: Place,
     pub(super) id: DocId,
-    /// Rows are alike where these are equal; empty where it does not matter.
+    /// The group key for per-group limits; empty if there is no such limit.
     pub(super) alike: Box<[u8]>,
 }
 
@@ -40,14 +40,13 @@ impl Ordered {
 /// The winners in order, the first `offset` included.
 #[derive(Debug)]
 pub(super) enum Found {
-    /// What is wanted of them besides is still to be fetched.
+    /// Attributes are yet to be fetched.
     Ranked(Vec<Winner>),
-    /// It came with their ids.
+    /// Attributes were fetched with the ids.
     Whole(Vec<Winner>, Fetched),
 }
 
-/// Merges orders; each is sorted and holds at most as many as are wanted. Gives also the place of the last row of a
-/// page that others follow.
+/// Merges sorted top-k lists. If more pages follow, also returns the sort key of this page's last row.
 pub(super) fn merge_ordered(
     query: &BoundQuery,
     order: &BoundOrder,
@@ -74,8 +73,8 @@ pub(super) fn merge_ordered(
     (winners.collect(), next)
 }
 
-/// Merges distances. Rows of segments get their ids here, those that can still win: within a segment ties
-/// are in the order of rows, which is that of ids, so no more than the wanted ones of each can.
+/// Merges by distance, fetching ids only for segment rows that can still win. Within a segment, ties are broken by row order,
+/// which is id order, so each segment's top-k suffices.
 pub(super) async fn merge_nearest(
     source: &Source,
     query: &BoundQuery,
@@ -96,7 +95,7 @@ pub(super) async fn merge_nearest(
     if let Some(farthest) = farthest(query.wanted(), &tail, &candidates) {
         candidates.retain(|(dist, ..)| dist.total_cmp(&farthest).is_le());
     }
-    // Where every candidate is in the answer, its attributes come along.
+    // If every candidate is in the result, fetch the attributes with the ids.
     let whole = query.offset == 0 && candidates.len() <= query.limit;
     let attrs: Vec<AttrId> = match whole {
         true => fetch::wanted(query).attrs(),
@@ -124,7 +123,7 @@ pub(super) async fn merge_nearest(
     })
 }
 
-/// Finds the ids of candidates where all of them are in memory.
+/// Returns the ids of the candidates if all are in memory.
 fn resident_ids(source: &Source, candidates: &[(f64, usize, u32)]) -> Option<Vec<DocId>> {
     let mut found = Vec::with_capacity(candidates.len());
     for of_segment in candidates.chunk_by(|a, b| a.1 == b.1) {
@@ -136,7 +135,7 @@ fn resident_ids(source: &Source, candidates: &[(f64, usize, u32)]) -> Option<Vec
     Some(found)
 }
 
-/// Reads the ids of candidates, and some attributes with them.
+/// Reads the ids and `attrs` of the candidates.
 async fn fetch_ids(
     source: &Source,
     candidates: &[(f64, usize, u32)],
@@ -153,7 +152,7 @@ async fn fetch_ids(
     Ok((ids.collect::<Result<_>>()?, fetched))
 }
 
-/// The distance of the last one that can win; `None` where there are no more than wanted.
+/// The distance of the `wanted`-th nearest row; `None` if there are fewer rows.
 fn farthest(
     wanted: usize,
     tail: &[(f64, (DocId, Place))],

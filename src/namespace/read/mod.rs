@@ -1,10 +1,9 @@
-//! The read arrow, top to bottom: a view proven as fresh as asked, a bound query, a scan, the winners.
+//! The read path: get a sufficiently fresh view, bind the query, scan, fetch the winners.
 //!
-//! Owns: how tail and segments are searched together and what an answer says it covered. Must not know:
-//! HTTP, how a commit is made. Read `ask` below first, then `scan.rs`, `tail.rs`, `segment.rs`,
-//! `merge.rs`, `fetch.rs`; `text.rs` and `by_text.rs` are for scores of text, `totals.rs` for numbers over rows,
-//! `matching.rs` for writes by filter, `lost.rs` for objects that cannot be read; `plan.rs` tells without reading,
-//! `recall.rs` measures, `past.rs` finds older states.
+//! Owns: searching the tail and segments together, and the coverage a response reports. Must not know: HTTP, how commits work.
+//! Read `ask` below first, then `scan.rs`, `tail.rs`, `segment.rs`, `merge.rs`, `fetch.rs`. `text.rs` and `by_text.rs` handle
+//! text scores, `totals.rs` aggregates, `matching.rs` writes by filter, `lost.rs` unreadable objects, `plan.rs` plan
+//! descriptions, `recall.rs` recall measurement, `past.rs` historical states.
 //!
 //! Rare branches are boxed: a future is as large as its largest branch, and every query moves it several times.
 
@@ -70,32 +69,32 @@ pub(in crate::namespace) use sample::RecallSample;
 use scan::{Answered, Looked};
 use source::Source;
 
-/// Questions of one request answered at once: bounds memory, as each scans segments.
+/// Subqueries of a request that run concurrently. Bounds memory, as each scans segments.
 const QUESTIONS_AT_ONCE: usize = 2;
 
-/// An answer, or that the namespace has been dropped under its handle.
+/// A result, or notice that the namespace was dropped while its handle was open.
 #[derive(Debug)]
 pub(crate) enum Answer<T> {
     Is(T),
     Dropped,
 }
 
-/// A request on its way, and what it does without.
+/// An attempt at a request, with the segments it skips.
 #[derive(Clone, Copy)]
 struct Asked<'a> {
     request: &'a Questions,
     left_out: &'a BTreeSet<SegmentId>,
 }
 
-/// What a view that may not be the newest was found to answer.
+/// The result of a speculative query: valid only if its view proves current.
 pub(crate) type Early = Result<Answer<Answers>>;
 
 impl Namespace {
-    /// Answers all questions of a request from one state, as fresh as it asks for. Errors and cancel safety: as `ask_of`.
+    /// Runs all subqueries of a request on one state, at the requested consistency. Errors and cancel safety: as `ask_of`.
     pub(crate) async fn ask(self: &Arc<Self>, request: &Questions) -> Result<Answer<Answers>> {
         let (view, early) = match self.shared.bucket.kind() {
             StoreKind::Http => Box::pin(self.ask_while_proving(request)).await?,
-            // It answers sooner than a query is read.
+            // These stores respond too quickly for speculation to pay off.
             StoreKind::Local | StoreKind::Memory => {
                 (self.view_at(request.consistency).await?, None)
             }
@@ -103,7 +102,7 @@ impl Namespace {
         self.ask_of(request, view, early).await
     }
 
-    /// Finds a view that is fresh enough, and meanwhile the answer of the known one, which counts if they are the same.
+    /// Gets a sufficiently fresh view while speculatively querying the cached one. The result is kept if the views are the same.
     async fn ask_while_proving(
         self: &Arc<Self>,
         request: &Questions,
@@ -116,7 +115,7 @@ impl Namespace {
         Ok((view, early.flatten()))
     }
 
-    /// Answers from a view that is not proven; `None` where it cannot be the one that is asked.
+    /// Runs a request speculatively on an unverified view; `None` for `as_of` requests.
     pub(crate) async fn ask_early(
         self: &Arc<Self>,
         request: &Questions,
@@ -129,12 +128,11 @@ impl Namespace {
         }
     }
 
-    /// Answers all questions of a request from a view that is as fresh as it asks for; `early` is what the view was
-    /// found to answer before. Cancel safe.
+    /// Runs all subqueries of a request on a sufficiently fresh view. `early` is that view's speculative result. Cancel safe.
     ///
-    /// A segment of the view may be replaced and deleted while it is read: then the query starts over on a
-    /// newer view. Errors: `Corrupted` naming the object and the segment, where one that the newest state
-    /// refers to is gone or damaged and the query does not allow to answer without it.
+    /// If a segment is replaced and deleted during the read, the query restarts on a newer view. Errors: `Corrupted`, naming the
+    /// object and segment, if an object that the newest state references is missing or corrupt and the query does not allow
+    /// degraded results.
     pub(crate) async fn ask_of(
         self: &Arc<Self>,
         request: &Questions,
@@ -149,7 +147,7 @@ impl Namespace {
             view = Box::pin(self.view_as_of(as_of, view)).await?;
         }
         let mut restarts = 0;
-        // What a query that may be degraded does without. Each round restarts or leaves out one more.
+        // Segments that a degraded query skips. Each iteration restarts or skips one more.
         let mut left_out = BTreeSet::new();
         loop {
             let asked = Asked {
@@ -199,7 +197,7 @@ impl Namespace {
         }
     }
 
-    /// Answers a request from one view.
+    /// Runs a request on one view.
     async fn ask_view(
         self: &Arc<Self>,
         asked: Asked<'_>,
@@ -262,10 +260,10 @@ impl Namespace {
             unindexed_rows: view.tail.live_rows,
             bytes_total: source.live_bytes(),
             segments_searched: looked.segments_searched,
-            // Those left out are told apart.
+            // Skipped segments are reported separately.
             segments_pruned: looked.segments_pruned.saturating_sub(n_left_out),
             execution_us: elapsed_ms * 1_000,
-            // What it cost is told once all is over.
+            // Costs are filled in when the request completes.
             ..Coverage::default()
         };
         Ok(Answer::Is(Answers {
@@ -276,7 +274,7 @@ impl Namespace {
         }))
     }
 
-    /// Tells of the indexes that a read did without, and has them built again; whether there are any.
+    /// Reports the indexes that a read found unreadable and schedules their repair. Returns whether there were any.
     fn note_unread(self: &Arc<Self>, source: &Source) -> bool {
         let unread = source.unread.take();
         for error in &unread {
@@ -286,7 +284,7 @@ impl Namespace {
         !unread.is_empty()
     }
 
-    /// Answers the questions of a request, a few at once.
+    /// Runs the subqueries of a request with bounded concurrency.
     async fn answer_all(
         &self,
         source: &Source,
@@ -321,7 +319,7 @@ impl Namespace {
             }
             found.push(one.found);
             looked.add(one.looked);
-            // Of one question at most: only a question that is alone has pages.
+            // At most one cursor: only single-query requests are paginated.
             next = next.or(one.next);
         }
         if let Some(fuse) = request.fuse.clone() {
@@ -336,7 +334,7 @@ impl Namespace {
         })
     }
 
-    /// Answers one question of a request.
+    /// Runs one subquery.
     async fn answer(&self, source: &Source, bound: Bound) -> Result<Answered<Found>> {
         let (span, began_us) = (Span::child("search"), self.shared.clock.monotonic_us());
         let kind = bound.kind();
@@ -359,7 +357,7 @@ impl Namespace {
         Ok(answered)
     }
 
-    /// A view as fresh as asked for.
+    /// Returns a view that satisfies `consistency`.
     pub(crate) async fn view_at(self: &Arc<Self>, consistency: Consistency) -> Result<Arc<View>> {
         match consistency {
             Consistency::Strong => self.current_view().await,

@@ -1,7 +1,6 @@
-//! The nearest vectors of all segments: by codes of clusters where a segment has them, else by comparing all.
+//! Nearest-neighbour search over segments: by clustered codes if a segment has them, otherwise by exact scan.
 //!
-//! Codes leave the rows that may be among the nearest; the vectors of those are compared exactly, so that every distance of an
-//! answer is the true one.
+//! Codes only select candidates. These are re-ranked by their full vectors, so every returned distance is exact.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -27,20 +26,20 @@ use crate::types::{AttrId, DistanceMetric};
 use crate::vector::ivf::{ClusterBytes, Clusters, Near, Place, Search, Searched, deviations};
 use crate::vector::rabitq::CodeQuery;
 
-/// Codes that are looked through on the spot, bytes: some 150 microseconds, not much more than two changes of threads cost.
+/// Maximum bytes of codes scanned on the calling task: about 150 microseconds, little more than two thread switches.
 pub(super) const LOOKED_THROUGH_BYTES: u64 = 2 << 20;
 
-/// Bytes of codes that are fetched at once and held, however many clusters a query looks into.
+/// Maximum bytes of codes fetched and held at a time, however many clusters a query probes.
 const CODES_AT_ONCE_BYTES: u64 = 16 << 20;
 
-/// What is searched for.
+/// A nearest-neighbour search: attribute, metric, query vector, k.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Wanted<'a> {
     pub(super) attribute: AttrId,
     pub(super) metric: DistanceMetric,
     pub(super) vector: &'a [f32],
     pub(super) count: usize,
-    /// Whether every vector that matches is to be compared.
+    /// Whether to compare every matching vector.
     pub(super) exact: bool,
 }
 
@@ -49,10 +48,10 @@ pub(super) struct Wanted<'a> {
 pub(super) struct Indexed {
     pub(super) part: Part,
     pub(super) clusters: Arc<VectorClusters>,
-    /// Its codes, where they are in memory whole.
+    /// The segment's codes, if fully resident.
     pub(super) codes: Arc<ResidentCodes>,
     pub(super) matching: usize,
-    /// Whether its codes are in memory all the same, joined with those of other segments.
+    /// Whether its codes are resident anyway, as part of a joined index.
     pub(super) is_joined: bool,
 }
 
@@ -62,7 +61,7 @@ impl Indexed {
     }
 }
 
-/// Finds the nearest rows of segments. Errors: of the readers, naming the segment. Cancel safe.
+/// Finds the nearest rows in segments. Errors: from the readers, naming the segment. Cancel safe.
 pub(super) async fn scan(
     parts: Vec<(Part, Verdict)>,
     query: &BoundQuery,
@@ -88,7 +87,7 @@ pub(super) async fn scan(
     if indexed.is_empty() && compared.is_empty() {
         return joined::search(joined, wanted).await;
     }
-    // Boxed: its state is large, and would be copied with that of every search.
+    // Boxed: this future is large and would be moved with every search.
     let apart = Box::pin(search_apart(indexed, compared, wanted));
     let (mut found, of_joined) =
         future::try_join(apart, Box::pin(joined::search(joined, wanted))).await?;
@@ -102,7 +101,7 @@ async fn search_apart(
     mut compared: Vec<Part>,
     wanted: Wanted<'_>,
 ) -> Result<Vec<Scanned>> {
-    // Joined codes cost less than vectors, however few match; those of one segment do not.
+    // Joined codes beat an exact scan however few rows match; per-segment codes do not.
     let is_compared = |one: &Indexed| one.way(wanted) == Way::Compare;
     let (few, indexed): (Vec<Indexed>, Vec<Indexed>) = indexed.into_iter().partition(is_compared);
     compared.extend(few.into_iter().map(|one| one.part));
@@ -117,18 +116,18 @@ async fn search_apart(
     Ok(compared)
 }
 
-/// How the nearest of the rows that match are found in a segment with clusters.
+/// The strategy for finding the nearest matching rows in a clustered segment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Way {
-    /// By their vectors: they are so few that their codes would save nothing.
+    /// Compare full vectors: so few rows match that codes would save nothing.
     Compare,
-    /// By the code of each.
+    /// Score the code of each matching row.
     LookUp,
-    /// By the codes of the clusters near the query.
+    /// Scan the codes of the clusters near the query.
     LookThrough,
 }
 
-/// Chooses it for the `wanted` nearest.
+/// Chooses the strategy for finding the `wanted` nearest of `matching` rows.
 pub(super) fn way(clusters: &VectorClusters, matching: usize, wanted: usize) -> Way {
     let clusters = &clusters.clusters;
     let few = wanted.max(2 * clusters.len()).min(ROWS_LOOKED_UP_MAX);
@@ -139,7 +138,7 @@ pub(super) fn way(clusters: &VectorClusters, matching: usize, wanted: usize) -> 
     }
 }
 
-/// Opens segments concurrently, in their order; those that need no reading take no future.
+/// Opens segments concurrently, preserving order. No future is created for a segment that needs no I/O.
 async fn open_all(
     parts: Vec<(Part, Verdict)>,
     query: &BoundQuery,
@@ -169,7 +168,7 @@ async fn open_all(
     Ok(opened)
 }
 
-/// Leaves out the rows of a segment that do not match, and opens its clusters.
+/// Applies the filter to a segment and opens its clusters.
 async fn open(
     part: Part,
     verdict: Verdict,
@@ -191,7 +190,7 @@ async fn open(
         .map_err(|error| of_segment(error, &segment))
 }
 
-/// Searches segments by their codes; those whose codes cannot be read are compared whole.
+/// Searches segments by their codes, falling back to an exact scan for a segment whose codes are unreadable.
 async fn search_readable(mut indexed: Vec<Indexed>, wanted: Wanted<'_>) -> Result<Vec<Scanned>> {
     let mut found = Vec::new();
     while !indexed.is_empty() {
@@ -237,7 +236,7 @@ async fn search(indexed: &Arc<[Indexed]>, wanted: Wanted<'_>) -> Result<Vec<Scan
         }
     });
     let mut search = Search::new(searched.collect(), wanted.count);
-    // Bytes of codes that were read of each.
+    // Bytes of codes read per segment.
     let mut read = vec![0; indexed.len()];
     for (index, one) in (0..).zip(indexed.iter()) {
         if one.way(wanted) == Way::LookUp {
@@ -268,7 +267,7 @@ async fn search(indexed: &Arc<[Indexed]>, wanted: Wanted<'_>) -> Result<Vec<Scan
     rerank(indexed, search.finish(), wanted).await
 }
 
-/// Counts the codes that a search read of each segment, and notes those that are searched often.
+/// Records the bytes of codes read per segment, and schedules hot segments for loading.
 fn note_read(indexed: &[Indexed], read: &[u64], attribute: AttrId) {
     for (one, n_bytes) in indexed.iter().zip(read) {
         let (part, clusters) = (&one.part, &one.clusters);
@@ -282,7 +281,7 @@ fn note_read(indexed: &[Indexed], read: &[u64], attribute: AttrId) {
     }
 }
 
-/// Looks at each row of a segment that matches; gives the bytes of codes that were read.
+/// Scores the code of each matching row of a segment. Returns the bytes of codes read.
 async fn look_up(
     search: &mut Search,
     index: u32,
@@ -291,7 +290,7 @@ async fn look_up(
 ) -> Result<u64> {
     let (reader, clusters) = (&indexed.part.reader, &indexed.clusters);
     let slots = reader.slots(attribute, clusters).await?;
-    // A segment has fewer rows than a u32 counts.
+    // A segment's row count fits in a u32.
     let rows = indexed.part.live.iter().map(|row| row as u32);
     let mut places: Vec<Place> = rows.filter_map(|row| slots.place(row)).collect();
     let mut members = Vec::new();
@@ -320,13 +319,13 @@ async fn look_up(
             let codes = resident.or(fetched.get(at).map(|codes| &codes[..]));
             search.look_at(index, *cluster, places, codes.unwrap_or_default());
         }
-        // Codes in memory never wait, and there may be a hundred thousand rows.
+        // Reading resident codes never yields, and there may be a hundred thousand rows.
         tokio::task::yield_now().await;
     }
     Ok(read)
 }
 
-/// Number of clusters that are fetched at once, at least one, by the bytes of their codes.
+/// The number of clusters to fetch together, given the sizes of their codes; at least one.
 fn at_once(sizes: &[u64]) -> usize {
     let mut n_bytes = 0;
     let fits = |size: &&u64| {
@@ -340,7 +339,7 @@ fn length(range: &Range<u64>) -> u64 {
     range.end - range.start
 }
 
-/// Looks through those of some clusters that may still have a nearer row.
+/// Probes the clusters in `near` that may still hold a nearer row.
 async fn look_through(
     indexed: &Arc<[Indexed]>,
     mut search: Search,

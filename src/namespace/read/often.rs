@@ -1,5 +1,4 @@
-//! Vectors that are searched often: their codes are brought into memory behind the answers, joined, and indexed for filters that come
-//! again.
+//! Background warm-up of frequently searched vectors: loads their codes, joins them, and indexes recurring filters.
 
 use std::sync::Arc;
 
@@ -16,17 +15,17 @@ use crate::segment::SegmentReader;
 use crate::store::Bucket;
 use crate::types::{AttrId, NamespaceId};
 
-/// Work that one read found to pay.
+/// Warm-up jobs scheduled by one read.
 #[derive(Debug, Default)]
 pub(crate) struct Often(Mutex<Vec<Work>>);
 
 #[derive(Debug)]
 pub(super) enum Work {
-    /// Brings the codes of an index into memory.
+    /// Loads the codes of an index into memory.
     Load(Index),
     /// Joins the codes of some indexes.
     Join(Group),
-    /// Makes an index of the rows that a filter leaves.
+    /// Builds an index of a filter's matches.
     Build(PartialBuild),
 }
 
@@ -51,7 +50,7 @@ impl Index {
         }
     }
 
-    /// Brings its codes into memory, and the ids that searches answer with.
+    /// Loads the codes and the document ids into memory.
     async fn load(&self, bucket: &dyn Bucket, id: NamespaceId) -> Result<()> {
         let Self {
             reader,
@@ -73,7 +72,7 @@ impl Often {
 }
 
 impl Namespace {
-    /// Has the work done that a read found to pay. Returns at once.
+    /// Spawns the warm-up jobs that a read scheduled. Returns immediately.
     pub(super) fn work_for_searches(self: &Arc<Self>, source: &Source) {
         for work in std::mem::take(&mut *source.often.0.lock()) {
             let namespace = Arc::clone(self);
@@ -100,7 +99,7 @@ impl Namespace {
             Work::Load(index) => index,
         };
         let loaded = index.load(&*self.shared.bucket, self.id()).await;
-        // Those of segments that were merged are searched no more.
+        // Evict the codes of segments that were merged away.
         let view = self.view();
         let is_searched = |key: &str| {
             let mut segments = view.state.segments.iter();

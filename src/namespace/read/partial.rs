@@ -1,4 +1,4 @@
-//! Partial indexes: of the rows that a filter leaves, for filters that come again and again.
+//! Partial indexes over the matches of recurring filters.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
@@ -7,18 +7,18 @@ use parking_lot::Mutex;
 
 use crate::filter::RowMask;
 
-/// Filters that are remembered at most.
+/// Maximum filters tracked.
 const FILTERS_MAX: usize = 64;
-/// Most evictions of an index that count.
+/// Cap on an index's eviction count.
 const EVICTIONS_MAX: u32 = 10;
-/// Rows of an index that each search with its filter pays for.
+/// Rows of index build cost that each search with the filter amortizes.
 const ROWS_A_SEARCH: usize = 250;
 
-/// The rows that match a filter, by segment: its place among the joined ones, and a mask. As long as a filter and the live rows stay
-/// the same, the masks are the same ones.
+/// A filter's matches per segment: the member position and a mask. The masks keep their pointer identity as long as the filter
+/// and the live rows are unchanged.
 pub(super) type Masks = Vec<(usize, Arc<RowMask>)>;
 
-/// The filters that joined codes were searched with, the last one first, and indexes of their rows.
+/// The filters used on a joined index, most recent first, and their partial indexes.
 #[derive(Debug)]
 pub(super) struct PartialIndexes<I>(Mutex<VecDeque<Entry<I>>>);
 
@@ -33,23 +33,23 @@ struct Entry<I> {
     masks: Vec<(usize, Weak<RowMask>)>,
     /// Searches with this filter.
     searches: usize,
-    /// Evictions of its index. Each doubles the searches that pay for the next, so that filters do not take turns at rebuilding.
+    /// Evictions of its index. Each doubles the searches required for a rebuild, which prevents thrashing.
     evictions: u32,
-    /// None until it pays; and the memory it takes.
+    /// The index and its size in bytes; `None` until it is worth building.
     index: Option<(Arc<I>, u64)>,
 }
 
-/// Outcome of looking for the index of a filter's rows.
+/// The outcome of looking up a filter's index.
 #[derive(Debug)]
 pub(super) enum Found<I> {
     Nothing,
-    /// Nothing yet, but from now on an index pays: said once.
+    /// No index yet, but one has become worth building. Returned only once.
     Due,
     Index(Arc<I>),
 }
 
 impl<I> PartialIndexes<I> {
-    /// Finds the index of a filter's rows, of which there are `rows`, and counts the search.
+    /// Looks up the index of a filter that matches `rows` rows, and counts the search.
     pub(super) fn find(&self, masks: &Masks, rows: usize) -> Found<I> {
         let mut entries = self.0.lock();
         let known = entries.iter().position(|entry| entry.is_of(masks));
@@ -66,8 +66,7 @@ impl<I> PartialIndexes<I> {
         found
     }
 
-    /// Keeps the index of a filter's rows, which takes `bytes`, and lets those go that were used least recently where all take more
-    /// than `most_bytes`.
+    /// Caches a filter's index of size `bytes`, evicting the least recently used ones to stay within `most_bytes`.
     pub(super) fn keep(&self, masks: &Masks, index: I, bytes: u64, most_bytes: u64) {
         let mut entries = self.0.lock();
         let known = entries.iter().position(|entry| entry.is_of(masks));
@@ -168,12 +167,12 @@ mod tests {
         assert_eq!((found(&other), found(&one)), (Some(2), Some(1)));
         indexes.keep(&masks(3), 3, 1, 10);
         assert_eq!((found(&other), found(&one)), (None, Some(1)));
-        // One that is on its way to an index loses no search by that.
+        // A filter that has no index yet keeps its search count.
         let next = masks(3);
         assert!(matches!(indexes.find(&next, 10), Found::Nothing));
         indexes.keep(&masks(3), 4, 11, 10);
         assert!(matches!(indexes.find(&next, 10), Found::Due));
-        // Masks of other rows are another filter, however alike.
+        // Equal but distinct masks count as a different filter.
         assert_eq!(found(&masks(3)), None);
     }
 }

@@ -1,4 +1,4 @@
-//! States of the past: kept for a while where an answer has further pages, read from the log again by any other node.
+//! Historical states: cached for a while when a response has more pages, and replayed from the log on other nodes.
 
 use std::sync::Arc;
 
@@ -11,16 +11,16 @@ use crate::namespace::open;
 use crate::query::request::AsOf;
 use crate::types::{NamespaceId, NamespaceName, WalSeq};
 
-/// How long a state that nobody asks for is kept, milliseconds.
+/// Time for which an unused state stays cached, milliseconds.
 const KEPT_MS: u64 = 5 * 60 * 1_000;
-/// States kept at most.
+/// Maximum cached states.
 const KEPT_MAX: usize = 64;
 
-/// The states that a node keeps for further pages, the one used last at the end.
+/// The views that a node caches for pagination, most recently used last.
 #[derive(Debug)]
 pub(crate) struct PastViews {
     kept: Mutex<Vec<Kept>>,
-    /// Most bytes of their tails together.
+    /// Limit on the total bytes of their tails.
     bytes_max: u64,
 }
 
@@ -32,7 +32,7 @@ struct Kept {
 }
 
 impl PastViews {
-    /// Keeps tails of so many bytes at most. A tail that is shared with others is counted for each.
+    /// Creates a cache for up to `bytes_max` of tails. A shared tail is counted once per view.
     pub(crate) fn new(bytes_max: u64) -> Self {
         Self {
             kept: Mutex::default(),
@@ -51,7 +51,7 @@ impl PastViews {
         Some(view)
     }
 
-    /// Lets go what nobody has asked for in a while.
+    /// Evicts views that have not been used recently.
     pub(crate) fn expire(&self, now_ms: u64) {
         let is_used = |kept: &Kept| now_ms.saturating_sub(kept.used_at_ms) < KEPT_MS;
         self.kept.lock().retain(is_used);
@@ -78,12 +78,10 @@ impl PastViews {
 }
 
 impl Namespace {
-    /// The view of a state of the past, where `newest` is as fresh as asked for. Nothing more is asked of the store
-    /// where this node has it in memory.
+    /// Returns the view of a historical state, given a sufficiently fresh `newest`. A cached view costs no store request.
     ///
-    /// Errors: `Gone` with code `state_not_retained` where the log does not reach back to it, or where it is of an
-    /// incarnation that was dropped; `InvalidRequest` with code `as_of_not_reached` where it lies in the future.
-    /// Cancel safe.
+    /// Errors: `Gone` with code `state_not_retained` if the log no longer reaches back to the state, or it belongs to a dropped
+    /// incarnation; `InvalidRequest` with code `as_of_not_reached` if it lies in the future. Cancel safe.
     pub(super) async fn view_as_of(
         self: &Arc<Self>,
         as_of: AsOf,
@@ -94,7 +92,7 @@ impl Namespace {
             true => self.current_view().await?,
             false => newest,
         };
-        // What was dropped is told by its newest state: the name may mean another incarnation by now.
+        // The newest state reports a drop: the name may already refer to another incarnation.
         if newest.state.life != Life::Live {
             return Ok(newest);
         }
@@ -123,14 +121,14 @@ impl Namespace {
         Ok(view)
     }
 
-    /// Keeps a view for a while.
+    /// Caches a view for a while.
     pub(super) fn keep_past(&self, view: &Arc<View>) {
         let now = self.shared.clock.monotonic_ms();
         self.shared.past.keep(self.id(), view, now);
     }
 }
 
-/// Says that a state cannot be had any more.
+/// The error for a state that is no longer retained.
 pub(super) fn not_retained(name: &NamespaceName, seq: WalSeq, newest: WalSeq) -> Error {
     Error::new(
         ErrorKind::Gone,

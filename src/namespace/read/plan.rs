@@ -1,4 +1,4 @@
-//! How a request would be answered, as text for people: `explain_query`. Footers of segments are read, no row.
+//! The human-readable plan that `explain_query` returns. Reads segment footers but no rows.
 
 use std::fmt::Write;
 
@@ -16,10 +16,10 @@ use crate::query::request::{FuseBy, Questions};
 use crate::query::{BoundQuery, BoundRank};
 use crate::types::WalSeq;
 
-/// Segments that a plan names one by one.
+/// Maximum segments that a plan lists individually.
 const SEGMENTS_NAMED_MAX: usize = 100;
 
-/// Tells how the questions of a request would be answered from a source. Errors: of the footers. Cancel safe.
+/// Describes how the subqueries of a request would run on a source. Errors: from reading footers. Cancel safe.
 pub(super) async fn of(
     source: &Source,
     seq: WalSeq,
@@ -110,7 +110,7 @@ pub(super) async fn of(
     Ok(Found::Plan(text))
 }
 
-/// How a segment is searched, and what that was chosen from.
+/// Describes a segment's filter plan and its cost inputs.
 async fn how(part: &Part, verdict: Verdict, bound: &Bound) -> Result<String> {
     let filter = filter_of(bound).filter(|_| verdict != Verdict::Always);
     let (filter, wanted) = match (filter, bound) {
@@ -122,7 +122,7 @@ async fn how(part: &Part, verdict: Verdict, bound: &Bound) -> Result<String> {
     Ok(format!("{}: {}", choice.plan.name(), choice.known))
 }
 
-/// How the vectors of a segment are found, where that is not by comparing all that match.
+/// Describes a segment's vector search strategy; empty unless the search is approximate.
 async fn how_compared(part: &Part, bound: &Bound) -> Result<String> {
     let Bound::Rows(query) = bound else {
         return Ok(String::new());

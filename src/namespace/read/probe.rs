@@ -1,10 +1,10 @@
 //! The strong read's probe: is the published view still the newest state?
 //!
-//! A probe serves everyone who came before it began; whoever comes later waits for the next one. What it asks is
-//! `wal/probe.rs`. Those who wait drive it themselves: a task of its own would cost a small query more than all else.
+//! A probe serves all readers that arrived before it began; later ones wait for the next. `wal/probe.rs` issues the requests. The
+//! waiters poll the probe themselves: spawning a task would dominate the cost of a small query.
 //!
-//! A local disk answers on the spot. There each event loop has probes of its own, since to wake another thread costs more than
-//! the read, and a probe first lets the other requests of its loop join.
+//! A local disk responds immediately, so waking another thread costs more than the read. Each event loop then runs its own
+//! probes, and yields first so that its other requests can join.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -26,7 +26,7 @@ use crate::wal::Probed;
 type Found = Result<Arc<View>, Arc<Error>>;
 type Round = Shared<BoxFuture<'static, Found>>;
 
-/// The last probes, which may be under way.
+/// The latest probes, possibly still in flight.
 #[derive(Debug, Default)]
 pub(crate) struct Probe(Mutex<Vec<Last>>);
 
@@ -39,7 +39,7 @@ struct Last {
 }
 
 impl Namespace {
-    /// A view that holds every write acknowledged before this call. Cancel safe: others who wait go on.
+    /// Returns a view that includes every write acknowledged before this call. Cancel safe: other waiters continue.
     pub(crate) async fn current_view(self: &Arc<Self>) -> Result<Arc<View>> {
         let span = Span::child("log.check");
         let is_local = self.shared.bucket.kind() == StoreKind::Local;
@@ -51,7 +51,7 @@ impl Namespace {
         found.map_err(|error| error.duplicate())
     }
 
-    /// The probe that has not begun yet.
+    /// Returns the probe that has not begun yet, creating it if needed.
     fn next_round(self: &Arc<Self>, thread: Option<ThreadId>) -> Round {
         let mut probes = self.probe.0.lock();
         let last = probes.iter().find(|last| last.thread == thread);
@@ -66,7 +66,7 @@ impl Namespace {
         let (namespace, begins) = (Arc::clone(self), Arc::clone(&has_begun));
         let probe = async move {
             if let Some(running) = running {
-                // One at a time; what it finds is too old for those who wait here.
+                // Probes run one at a time. The previous result is too old for these waiters.
                 let _ = running.await;
             }
             begins.store(true, Ordering::SeqCst);
@@ -94,12 +94,12 @@ impl Namespace {
             self.prove(began_ms);
             return Ok(view);
         }
-        // Something is new, or the log was truncated under this view. A commit of this node that is on
-        // its way holds the lock and publishes before it lets go.
+        // The log has new slots, or was truncated under this view. An in-flight commit on this node holds the lock and publishes
+        // before releasing it.
         self.refresh_apart().await
     }
 
-    /// Catches up in a task, which goes on when nobody waits any more: the next reader finds it done.
+    /// Catches up on a separate task, which outlives cancelled waiters so that the next reader benefits.
     async fn refresh_apart(self: &Arc<Self>) -> Result<Arc<View>> {
         let (sender, receiver) = oneshot::channel();
         let (namespace, counter) = (

@@ -1,4 +1,4 @@
-//! The questions of a request and what a schema makes of them.
+//! Binds the subqueries of a request to a schema.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::query::request::{Ask, Questions};
 use crate::query::{self, BoundQuery, BoundRank, BoundTotals};
 use crate::types::{NamespaceSchema, limits};
 
-/// A question that the schema of a view has given its meaning.
+/// A subquery bound to the schema of a view.
 pub(super) enum Bound {
     Rows(Arc<BoundQuery>),
     Totals(Arc<BoundTotals>),
@@ -28,8 +28,8 @@ impl Bound {
         })
     }
 
-    /// The attributes whose indexes it is answered from, where segments have them: of its filter, of the keys of its
-    /// order and of its groups. Sums, scores and limits of alike rows read what passes the filter in any case.
+    /// The attributes whose indexes the subquery uses if segments have them: filter, sort and group keys. Sums, scores and
+    /// per-group limits read every matching row regardless.
     fn indexed_attributes(&self) -> Columns {
         let (filter, mut needed) = match self {
             Self::Rows(query) => {
@@ -58,7 +58,7 @@ impl Bound {
         needed
     }
 
-    /// A word for it, for metrics.
+    /// The metric label for this kind of subquery.
     pub(super) fn kind(&self) -> &'static str {
         match self {
             Self::Rows(query) => match &query.rank {
@@ -74,9 +74,9 @@ impl Bound {
     }
 }
 
-/// Permits each question of a request to read what it needs of segments that lack an index for it.
+/// Checks that each subquery may scan the segments that lack an index it needs.
 ///
-/// Errors: `Unavailable` with code `index_building`, of the first that may not.
+/// Errors: `Unavailable` with code `index_building`, for the first that may not.
 pub(super) fn permit(bound: &[Bound], view: &View) -> Result<()> {
     if !view.lacks_index() {
         return Ok(());
@@ -88,10 +88,10 @@ pub(super) fn permit(bound: &[Bound], view: &View) -> Result<()> {
     bound.iter().try_for_each(permit)
 }
 
-/// Gives all questions of a request their meaning.
+/// Binds all subqueries of a request.
 ///
-/// Errors: `InvalidRequest` for none or too many, for more patterns together than one filter may have, and for
-/// what each is refused for.
+/// Errors: `InvalidRequest` for no or too many subqueries, for more patterns in total than one filter may have, and for any
+/// invalid subquery.
 pub(super) fn bind_all(request: &Questions, schema: &NamespaceSchema) -> Result<Vec<Bound>> {
     let within = |what: &str, least: usize, most: usize, found: usize| match found {
         found if (least..=most).contains(&found) => Ok(()),
@@ -135,7 +135,7 @@ mod tests {
     };
     use crate::types::{AttributeType, NamespaceSchema, ScalarType};
 
-    /// A query that computes sums of so many clauses, the sums included.
+    /// A query that computes sums with the given clause counts, each including the sum itself.
     fn computing(clauses: &[usize]) -> Query {
         let sum = |clauses: &usize| {
             let one = ScoreExpr::Attribute("u".to_owned());

@@ -1,4 +1,4 @@
-//! Recall as a fact: searches as they are by default beside exact ones, over the same state.
+//! Measures recall by comparing default searches with exact ones on the same state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use crate::types::{AttrId, DistanceMetric, DocId, Entropy, NamespaceSchema, Valu
 pub(super) struct BoundRecall {
     attribute: (Arc<str>, AttrId),
     metric: DistanceMetric,
-    /// The one vector searched for; `None` where they are picked.
+    /// The query vector; `None` to sample query vectors from the documents.
     vector: Option<Vec<f32>>,
     searches: usize,
     top_k: usize,
@@ -30,13 +30,13 @@ pub(super) struct BoundRecall {
 }
 
 impl BoundRecall {
-    /// Which rows are searched.
+    /// The filter applied to each search.
     pub(super) fn filter(&self) -> Option<&BoundFilter> {
         self.filter.as_ref()
     }
 
-    /// Binds a measurement. Errors: `InvalidRequest` for a namespace without vectors, for numbers out of range, and
-    /// for what a vector or a filter is refused for.
+    /// Binds a measurement. Errors: `InvalidRequest` for a namespace without vectors, a number out of range, or an invalid vector
+    /// or filter.
     pub(super) fn bind(asked: &Recall, schema: &NamespaceSchema) -> Result<Self> {
         let within = |what: &str, most: usize, found: usize| match (1..=most).contains(&found) {
             true => Ok(()),
@@ -96,7 +96,7 @@ impl BoundRecall {
     }
 }
 
-/// Runs the searches, one after the other. Errors: as of a query. Cancel safe.
+/// Runs the searches sequentially. Errors: as for a query. Cancel safe.
 pub(super) async fn run(source: &Source, asked: &BoundRecall) -> Result<Answered<Found>> {
     let vectors = match &asked.vector {
         Some(vector) => vec![vector.clone()],
@@ -124,7 +124,7 @@ pub(super) async fn run(source: &Source, asked: &BoundRecall) -> Result<Answered
             });
         }
     }
-    // Sums are divided at the end, once: shares of a third would not add up to one.
+    // Divide once at the end: rounded fractions would not add up to one.
     let searches = vectors.len().max(1) as f64;
     report.recall = match vectors.len() {
         0 => 1.0,
@@ -139,7 +139,7 @@ pub(super) async fn run(source: &Source, asked: &BoundRecall) -> Result<Answered
     })
 }
 
-/// The share of the true rows that was found.
+/// The fraction of the true nearest rows that was found.
 pub(super) fn recall_of(found: &[Row], nearest: &[Row]) -> f64 {
     let ids: BTreeSet<&DocId> = found.iter().map(|row| &row.id).collect();
     let hits = nearest.iter().filter(|row| ids.contains(&row.id)).count();
@@ -149,7 +149,7 @@ pub(super) fn recall_of(found: &[Row], nearest: &[Row]) -> f64 {
     }
 }
 
-/// Vectors of documents picked by the seed: as many as are asked for, fewer where some have none.
+/// Samples the requested number of documents by seed and returns their vectors, skipping documents that have none.
 async fn picked(source: &Source, asked: &BoundRecall) -> Result<Vec<Vec<f32>>> {
     let attr = asked.attribute.1;
     let mut wanted = pick(source.live_rows(), asked.searches, asked.seed)
@@ -176,7 +176,7 @@ async fn picked(source: &Source, asked: &BoundRecall) -> Result<Vec<Vec<f32>>> {
         if wanted.peek().is_some_and(|next| *next < end) {
             for (row, at) in live.iter().zip(before..) {
                 if wanted.next_if_eq(&at).is_some() {
-                    // A segment has fewer rows than a u32 counts.
+                    // A segment's row count fits in a u32.
                     in_segments.entry(number).or_default().push(row as u32);
                 }
             }

@@ -1,4 +1,4 @@
-//! Recall of what is really asked: now and then an approximate search is run once more behind its answer, exactly.
+//! Recall of live traffic: a sample of approximate searches is rerun exactly in the background.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -11,12 +11,12 @@ use crate::query::bind::{BoundQuery, BoundRank};
 use crate::query::reply::Row;
 use crate::vector::ivf::MISSED;
 
-/// One search in so many is measured at most.
+/// At most one search in this many is measured.
 const SAMPLED_ONE_IN: u64 = 1_000;
-/// What each search adds to the documents that are read to measure, bytes: some hundredth of the time that it takes itself.
+/// Read budget that each search earns for measurements, bytes: about 1% of the search's own time.
 const READ_A_SEARCH: u64 = 8 << 10;
 
-/// Which searches of a node are measured: never two at a time, since each compares all vectors.
+/// Selects the searches that a node measures. Never two at a time, since each compares all vectors.
 #[derive(Debug, Default)]
 pub(crate) struct RecallSample {
     asked: AtomicU64,
@@ -24,7 +24,7 @@ pub(crate) struct RecallSample {
 }
 
 impl RecallSample {
-    /// Says that a search of documents of `n_bytes` is to be measured; no other is until the turn is dropped.
+    /// Returns a permit if this search over `n_bytes` of documents is sampled. No other is sampled while the permit is held.
     fn turn(self: &Arc<Self>, n_bytes: u64) -> Option<Turn> {
         let asked = self.asked.fetch_add(1, Ordering::Relaxed);
         let one_in = (n_bytes / READ_A_SEARCH).max(SAMPLED_ONE_IN);
@@ -34,7 +34,7 @@ impl RecallSample {
     }
 }
 
-/// A search being measured.
+/// The permit to run a measurement.
 #[derive(Debug)]
 struct Turn(Arc<RecallSample>);
 
@@ -45,13 +45,13 @@ impl Drop for Turn {
 }
 
 impl Namespace {
-    /// Measures what a search by codes found, if it is its turn. Returns at once.
+    /// Measures the recall of an approximate search if it is sampled. Returns immediately.
     pub(super) fn sample_recall(&self, source: &Source, query: &BoundQuery, found: &[Row]) {
         let shared = Arc::clone(&self.shared);
         let BoundRank::Vector { attribute, .. } = query.rank else {
             return;
         };
-        // Who asks for less gets less: that says nothing of an index.
+        // A query that lowers its recall target says nothing about index quality.
         if shared.shutdown.is_triggered() || source.missed > MISSED {
             return;
         }
@@ -74,12 +74,12 @@ impl Namespace {
                 truth = scan::run(&source, &exact) => truth.ok(),
                 () = shared.shutdown.triggered() => None,
             };
-            // One that failed says nothing of recall: whoever asks next meets the fault.
+            // A failed search says nothing about recall. The next query will surface the error.
             if let Some(truth) = truth {
                 let ratio = recall_of(&found, &truth.found);
                 shared.metrics.query.recall_ratio.observe(ratio);
                 let counted = floor::count(&source, attribute, (&found, &truth.found));
-                // What cannot be read is met by the next who needs it.
+                // The next query that needs the data will surface a read error.
                 let _ = counted.await;
             }
         });

@@ -1,5 +1,4 @@
-//! Answering a bound query: the tail and the segments are scanned at the same time, the best of each
-//! merged, and the attributes of the winners fetched.
+//! Runs a bound query: scans the tail and the segments concurrently, merges their top rows, and fetches the winners' attributes.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -19,7 +18,7 @@ use crate::namespace::SEGMENTS_AT_ONCE;
 use crate::query::bind::{BoundQuery, BoundRank};
 use crate::query::reply::Row;
 
-/// What was looked at for an answer.
+/// Scan statistics of a query.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Looked {
     pub(super) scanned_rows: u64,
@@ -38,11 +37,11 @@ impl Looked {
     }
 }
 
-/// What answers a question.
+/// The output of a subquery.
 #[derive(Debug)]
 pub(super) struct Answered<T> {
     pub(super) found: T,
-    /// Where the page after this one begins: a key of the order.
+    /// The sort key after which the next page begins.
     pub(super) next: Option<Arc<[u8]>>,
     pub(super) looked: Looked,
 }
@@ -57,7 +56,7 @@ impl<T> Answered<T> {
     }
 }
 
-/// The segments that a filter leaves to look into, each with what its stats say, and how much there is to look at.
+/// Prunes segments by their stats. Returns the remaining ones with their verdicts, and the scan statistics.
 pub(super) fn divided(
     source: &Source,
     filter: Option<&BoundFilter>,
@@ -71,7 +70,7 @@ pub(super) fn divided(
                 None => Verdict::Always,
                 Some(filter) => filter::prune(filter, &part.reader.segment().stats),
             };
-            // A segment whose rows are all gone needs no look either.
+            // A segment without live rows is pruned too.
             let worth = verdict != Verdict::Never && part.live.count() > 0;
             worth.then_some((part, verdict))
         })
@@ -88,8 +87,8 @@ pub(super) fn divided(
     (parts, looked)
 }
 
-/// Answers a bound query. Errors: `Corrupted` if rows do not fit their schema or an object is damaged,
-/// `Unavailable` of the store, with code `object_missing` where an object is gone. Cancel safe.
+/// Runs a bound query. Errors: `Corrupted` if rows do not fit their schema or an object is corrupt; `Unavailable` from the store,
+/// with code `object_missing` if an object is gone. Cancel safe.
 pub(super) async fn run(source: &Source, query: &Arc<BoundQuery>) -> Result<Answered<Vec<Row>>> {
     let source = &source.with_texts(query).await?;
     let (parts, mut looked) = divided(source, query.filter.as_ref());

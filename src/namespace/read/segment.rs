@@ -1,5 +1,4 @@
-//! Scanning one segment exactly: the filter by indexes, what they do not tell in batches; then distances page by page
-//! or keys of an order.
+//! Exact scan of one segment: filters by index, evaluates the residual filter in batches, then ranks the matches.
 
 use std::sync::Arc;
 
@@ -23,11 +22,11 @@ use crate::segment::{BatchRows, SegmentBatch};
 use crate::store::cache::Purpose;
 use crate::types::AttrId;
 
-/// How often more rows are looked at in the order wanted, and how many more, before the filter goes first after all.
+/// Rounds of a scan-first plan, and their growth factor, before it falls back to filtering first.
 const SCANS_MAX: usize = 3;
 const SCAN_GROWTH: usize = 8;
 
-/// Where fewer rows than one in this many are wanted, they are read row by row.
+/// Rows are read individually if fewer than one in this many is needed.
 const SPARSE_ONE_IN: usize = 8;
 
 /// The best rows of one segment.
@@ -37,7 +36,7 @@ pub(super) enum Scanned {
     Nearest {
         number: usize,
         best: Vec<(f64, u32)>,
-        /// Whether codes chose them.
+        /// Whether the rows were selected by their codes.
         by_codes: bool,
     },
     /// Sorted.
@@ -50,8 +49,8 @@ impl Scanned {
     }
 }
 
-/// Scans a segment for the first rows in an order; `verdict` is what its stats say of the filter. Errors: of the
-/// reader, naming the segment. Cancel safe.
+/// Scans a segment for its top rows; `verdict` is the result of pruning by stats. Errors: from the reader, naming the segment.
+/// Cancel safe.
 pub(super) async fn scan(
     part: Part,
     verdict: Verdict,
@@ -66,7 +65,7 @@ pub(super) async fn scan(
     scanned.map_err(|error| of_segment(error, &segment))
 }
 
-/// Leaves out the rows of a segment that do not match the filter of a search for vectors. Errors: of the reader.
+/// Restricts a segment to the rows that match the filter of a vector search. Errors: from the reader.
 pub(super) async fn matching_part(
     mut part: Part,
     verdict: Verdict,
@@ -109,7 +108,7 @@ async fn scan_part(
     Ok(Scanned::Ordered(found))
 }
 
-/// The live rows that a filter keeps.
+/// The live rows that match a filter.
 pub(super) async fn matching(part: &Part, filter: &BoundFilter) -> Result<RowMask> {
     let columns = columns_of(Some(filter));
     let live = Arc::clone(&part.live);
@@ -134,7 +133,7 @@ pub(super) async fn matching(part: &Part, filter: &BoundFilter) -> Result<RowMas
     Ok(mask)
 }
 
-/// The rows of a batch that live and that a filter keeps.
+/// The live rows of a batch that match a filter.
 pub(super) fn kept(
     rows: &BatchRows,
     batch: &RecordBatch,
@@ -152,12 +151,12 @@ pub(super) fn kept(
     mask
 }
 
-/// Whether so few of some rows are wanted that each is to be read by itself.
+/// Whether so few rows are needed that they should be read individually.
 pub(super) fn is_sparse(n_wanted: usize, n_rows: usize) -> bool {
     n_wanted.saturating_mul(SPARSE_ONE_IN) < n_rows
 }
 
-/// The rows of a mask, where they are few enough to be read one by one.
+/// The rows of a mask, if they are few enough to read individually.
 pub(super) fn sparse(mask: &RowMask) -> Option<Arc<[u32]>> {
     is_sparse(mask.count(), mask.len()).then(|| {
         mask.iter()
@@ -166,7 +165,7 @@ pub(super) fn sparse(mask: &RowMask) -> Option<Arc<[u32]>> {
     })
 }
 
-/// The columns a filter looks at.
+/// The columns that a filter reads.
 pub(super) fn columns_of(filter: Option<&BoundFilter>) -> Columns {
     let mut columns = Columns::default();
     if let Some(filter) = filter {
@@ -175,7 +174,7 @@ pub(super) fn columns_of(filter: Option<&BoundFilter>) -> Columns {
     columns
 }
 
-/// The first `k` live rows that the filter keeps, in an order.
+/// Returns the top `k` live rows that match the filter.
 async fn ordered(
     part: &Part,
     filter: Option<&BoundFilter>,
@@ -186,7 +185,7 @@ async fn ordered(
         None => first_rows(part, order, k).await?,
         Some(_) => None,
     };
-    // The rows of one answer, however many there are beside them.
+    // Only the result rows are read, however large the segment.
     let purpose = match first {
         Some(_) => &Purpose::Rows,
         None => &part.scan,
@@ -195,8 +194,8 @@ async fn ordered(
     read_ordered(part, filter, order, k, rows, purpose).await
 }
 
-/// Looks at rows in the order wanted, some at a time, until enough of them match; `None` where columns do not tell that
-/// order, or too few match for it.
+/// Scans growing prefixes of the sort order until enough rows match; `None` if columns do not determine the order or too few rows
+/// match.
 async fn scan_first(
     part: &Part,
     filter: &BoundFilter,
@@ -206,7 +205,7 @@ async fn scan_first(
 ) -> Result<Option<Vec<Ordered>>> {
     let n_rows = part.live.count();
     let expected = k as f64 * HEADROOM / choice.known.share.max(f64::MIN_POSITIVE);
-    // Saturates; a filter that none is expected to match begins with all.
+    // The cast saturates: a filter expected to match nothing starts with all rows.
     let mut count = (expected as usize).clamp(k, n_rows.max(k));
     for _ in 0..SCANS_MAX {
         let Some(rows) = first_rows(part, order, count).await? else {
@@ -221,7 +220,7 @@ async fn scan_first(
     Ok(None)
 }
 
-/// Reads rows, or all, and gives the first `k` that live and match, in an order.
+/// Reads `rows`, or all rows, and returns the top `k` live matches.
 async fn read_ordered(
     part: &Part,
     filter: Option<&BoundFilter>,
@@ -247,7 +246,7 @@ async fn read_ordered(
     while let Some(more) = batches.try_next().await? {
         best.extend(more);
         cut(&mut best, k, per.as_ref(), Ordered::alike);
-        // What is still to come has larger ids.
+        // The remaining batches have larger ids.
         if by_id == Some(false) && best.len() == k {
             break;
         }
@@ -255,7 +254,7 @@ async fn read_ordered(
     Ok(best)
 }
 
-/// The first `k` rows of a batch of a part that are in `mask`, in an order.
+/// Returns the top `k` rows of a batch among those in `mask`.
 pub(super) fn ordered_of(
     part: PartId,
     SegmentBatch { rows, batch }: &SegmentBatch,
@@ -277,10 +276,10 @@ pub(super) fn ordered_of(
     best.collect()
 }
 
-/// The first `k` live rows in an order, ascending by number, where that is known without a look at them.
+/// Returns the numbers of the top `k` live rows, ascending, if they can be determined without reading the rows.
 async fn first_rows(part: &Part, order: &BoundOrder, k: usize) -> Result<Option<Arc<[u32]>>> {
     let footer = part.reader.footer().await?;
-    // Rows are in the order of ids, so an order that begins with the id is known without its keys.
+    // Rows are sorted by id, so an order that begins with the id needs no keys.
     let RowOrder::Ids = footer.row_order();
     let by_id = |descending| Ok(Some(ends(&part.live, k, descending)));
     if let Some(descending) = order.by_id() {
@@ -308,7 +307,7 @@ async fn first_rows(part: &Part, order: &BoundOrder, k: usize) -> Result<Option<
     Ok(Some(rows.into()))
 }
 
-/// The live rows with the `k` highest products with a sparse vector, ascending by number, where lists tell.
+/// Returns the numbers, ascending, of the top `k` live rows by sparse dot product, if posting lists are available.
 async fn first_by_lists(
     part: &Part,
     footer: &Footer,

@@ -1,4 +1,4 @@
-//! What one query reads: a tail, segments, and which of their rows are visible, all of one state.
+//! The input of a query: the tail, the segments and their visible rows, all from one state.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -23,41 +23,41 @@ use crate::telemetry::Span;
 use crate::types::{AttrId, NamespaceSchema};
 use crate::vector::ivf::MISSED;
 
-/// One state to read. Cloning shares it.
+/// A state to read from. Clones share the data.
 #[derive(Debug, Clone)]
 pub(crate) struct Source {
     pub(crate) schema: Arc<NamespaceSchema>,
     pub(crate) tail: TailView,
     pub(crate) segments: Arc<[SegmentReader]>,
-    /// For each segment the rows that are visible.
+    /// The visible rows of each segment.
     pub(crate) live: Arc<[Arc<RowMask>]>,
     pub(crate) compute: Arc<ComputePool>,
     pub(crate) cache: Arc<BlockCache>,
-    /// How segments are to be searched, where it can be so.
+    /// The requested plan, used if applicable.
     pub(crate) plan: Option<Plan>,
     /// The share of the nearest rows that searches by codes may miss.
     pub(super) missed: f64,
     pub(super) floor: Arc<RecallFloor>,
-    /// The indexes that it is read without.
+    /// Indexes that this read found unreadable.
     pub(crate) unread: Arc<Unread>,
-    /// Vectors that are searched often.
+    /// Warm-up jobs for frequently searched vectors.
     pub(super) often: Arc<Often>,
-    /// What scores of text need, once it was looked up.
+    /// Posting lists and scorers of text clauses, once loaded.
     pub(super) texts: Option<Arc<Texts>>,
     /// Bytes that its scans may bring into the cache.
     pub(super) scan_bytes: u64,
-    /// Whether rows tell how they came into the answer.
+    /// Whether result rows carry explanations.
     pub(super) explains: bool,
 }
 
-/// Where a row lies.
+/// The address of a row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Place {
     Tail { chunk: usize, row: usize },
     Segment { segment: usize, row: u32 },
 }
 
-/// Which part of a source: a chunk of the tail, or a segment.
+/// Identifies a part of a source: a tail chunk or a segment.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum PartId {
     Tail(usize),
@@ -65,10 +65,10 @@ pub(super) enum PartId {
 }
 
 impl Place {
-    /// The part that it is in, and the row there.
+    /// The row's part, and its number within that part.
     pub(super) fn part(self) -> (PartId, u32) {
         match self {
-            // A chunk has far fewer rows than a u32 counts.
+            // A chunk's row count fits in a u32.
             Self::Tail { chunk, row } => (PartId::Tail(chunk), row as u32),
             Self::Segment { segment, row } => (PartId::Segment(segment), row),
         }
@@ -76,7 +76,7 @@ impl Place {
 }
 
 impl PartId {
-    /// The place of one of its rows.
+    /// The address of a row of this part.
     pub(super) fn place(self, row: u32) -> Place {
         match self {
             Self::Tail(chunk) => Place::Tail {
@@ -108,25 +108,25 @@ impl Source {
         }
     }
 
-    /// The same, searched by a plan where it can be so.
+    /// Sets the plan to use if applicable.
     pub(super) fn with_plan(mut self, plan: Option<Plan>) -> Self {
         self.plan = plan;
         self
     }
 
-    /// The same, searched so that this share of the nearest rows is found on average.
+    /// Sets the average recall that vector searches aim for.
     pub(super) fn with_target_recall(mut self, target: Option<f64>) -> Self {
         self.missed = target.map_or(MISSED, |target| 1.0 - target);
         self
     }
 
-    /// The same, where rows tell how they came into the answer.
+    /// Sets whether result rows carry explanations.
     pub(super) fn with_explanations(mut self, explains: bool) -> Self {
         self.explains = explains;
         self
     }
 
-    /// The same with what a query's scores of text need. Errors: of the readers. Cancel safe.
+    /// Returns a copy with the query's text clauses loaded. Errors: from the readers. Cancel safe.
     pub(super) async fn with_texts(&self, query: &BoundQuery) -> Result<Self> {
         let texts = match query.texts.is_empty() {
             true => None,
@@ -138,7 +138,7 @@ impl Source {
         })
     }
 
-    /// The same, read at low priority and past the cache: no query needs the blocks of a sampled exact search.
+    /// Returns a copy that reads at low priority and bypasses the cache: no query needs the blocks of a sampled exact search.
     pub(super) fn in_background(&self) -> Self {
         let segments = self.segments.iter().map(SegmentReader::in_background);
         Self {
@@ -148,7 +148,7 @@ impl Source {
         }
     }
 
-    /// The segments with their numbers and visible rows; each may keep all that a scan may.
+    /// The segments with their numbers and visible rows. Each gets the scan's full cache budget.
     pub(super) fn parts(&self) -> Vec<Part> {
         let parts = self.segments.iter().zip(self.live.iter()).enumerate();
         parts
@@ -174,28 +174,28 @@ impl Source {
         self.tail.live_rows + segments.sum::<u64>()
     }
 
-    /// Logical bytes of the visible rows; of a segment that lost rows, its share of them.
+    /// Logical bytes of the visible rows, prorated for segments with deletions.
     pub(super) fn live_bytes(&self) -> u64 {
         let segments = self.segments.iter().zip(self.live.iter());
         let bytes = segments.map(|(reader, live)| {
             let segment = reader.segment();
             let bytes = u128::from(segment.logical_bytes) * live.count() as u128;
-            // No more than all bytes where no more rows live than there are.
+            // Cannot overflow, as live rows never exceed total rows.
             u64::try_from(bytes / u128::from(segment.rows.max(1))).unwrap_or(u64::MAX)
         });
         self.tail.live_bytes.saturating_add(bytes.sum())
     }
 }
 
-/// One segment of a source.
+/// A segment of a source.
 #[derive(Debug, Clone)]
 pub(super) struct Part {
     pub(super) number: usize,
     pub(super) reader: SegmentReader,
-    /// The rows to look at: those that live, later those of them that a filter may match.
+    /// The rows to scan: initially the live rows, later narrowed by the filter.
     pub(super) live: Arc<RowMask>,
     pub(super) scan: Purpose,
-    /// How it is to be searched, where it can be so.
+    /// The requested plan, used if applicable.
     pub(super) plan: Option<Plan>,
     /// The share of the nearest rows that a search by codes may miss.
     missed: f64,
@@ -214,21 +214,20 @@ impl Part {
         span
     }
 
-    /// The share of the nearest rows that a search by codes of an attribute is to aim at missing.
+    /// The target miss rate for an approximate search on `attr`.
     pub(super) fn missed(&self, attr: AttrId) -> f64 {
         let index = self.reader.segment().index.hash;
         self.floor.aim((index, attr), self.missed)
     }
 
-    /// Gives what was read of the index file; `None` where it cannot be read, and the documents are to be read instead.
-    /// Errors: of the reading, where the documents do not tell, or are too many.
+    /// Unwraps a read of the index file; `None` if the file is unreadable and the caller should scan the documents instead.
+    /// Errors: the read's, if the documents are no substitute or are too many.
     pub(super) fn or_documents<T>(&self, read: Result<T>) -> Result<Option<T>> {
         self.unread.or_documents(self.reader.segment(), read)
     }
 
-    /// Leaves out the rows that indexes know not to match a filter, and gives what of the filter is left to be
-    /// evaluated for the others; fetches `ahead` meanwhile. Where the indexes cannot be read that is the whole filter.
-    /// Errors: of the reader. Cancel safe.
+    /// Narrows the rows by index while prefetching `ahead`, and returns the residual filter: the whole filter if the indexes are
+    /// unreadable. Errors: from the reader. Cancel safe.
     pub(super) async fn narrow(
         &mut self,
         filter: &BoundFilter,
@@ -250,7 +249,7 @@ impl Part {
     }
 }
 
-/// Divides what a scan may keep among the segments that it looks into, by their sizes.
+/// Divides a scan's cache budget among its segments in proportion to their sizes.
 pub(super) fn divide<'a>(scan_bytes: u64, parts: impl Iterator<Item = &'a mut Part>) {
     let parts: Vec<&mut Part> = parts.collect();
     let bytes_of = |part: &Part| part.reader.segment().parquet.bytes;

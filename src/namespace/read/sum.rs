@@ -1,4 +1,4 @@
-//! The sum over all documents of a view, wherever they lie: no flush and no merge changes it.
+//! The checksum over all documents of a view, invariant under flushes and merges.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use crate::segment::SegmentBatch;
 use crate::types::AttrId;
 
 impl Namespace {
-    /// Sums the documents that a view sees, reading all of them. Errors: of the readers. Cancel safe.
+    /// Reads and checksums all documents visible in a view. Errors: from the readers. Cancel safe.
     pub(in crate::namespace) async fn row_sum(self: &Arc<Self>, view: &View) -> Result<RowSum> {
         let live = self.live_rows(view).await?;
         let source = Source::of(view, live, &self.shared);

@@ -1,4 +1,4 @@
-//! Scanning the tail's chunks on the compute pool, in parallel, exactly.
+//! Exact, parallel scan of the tail's chunks on the compute pool.
 
 use std::sync::Arc;
 
@@ -15,9 +15,9 @@ use crate::rows;
 use crate::types::{AttrId, DistanceMetric, DocId, WalSeq};
 use crate::vector::{PreparedQuery, TopK};
 
-/// Rows from which a scan is worth splitting among threads.
+/// Minimum rows per thread that justify splitting a scan.
 const ROWS_A_PART_MIN: usize = 8_192;
-/// Rows whose vectors are converted at once: those of a block stay in the processor's cache.
+/// Rows whose vectors are converted together, sized to stay in the CPU cache.
 const ROWS_A_BLOCK: usize = 256;
 
 /// Scans the tail of a source. Errors: `Corrupted` if rows do not fit their schema.
@@ -33,7 +33,7 @@ pub(super) async fn scan(source: &Source, query: &Arc<BoundQuery>) -> Result<Par
     if jobs.len() == 1
         && let Some(job) = jobs.pop()
     {
-        // What filters and scores cost a row has no small bound: they never run where others wait.
+        // Filters and scores can be arbitrarily expensive per row, so they never run on the event loop.
         let bytes = match query.costs_little_a_row() || source.tail.chunks.is_empty() {
             true => source.tail.memory_bytes,
             false => u64::MAX,
@@ -49,7 +49,7 @@ pub(super) async fn scan(source: &Source, query: &Arc<BoundQuery>) -> Result<Par
     })
 }
 
-/// Runs of chunks of about equal rows, one a thread.
+/// Splits the chunks into ranges of about equal row count, one per thread.
 pub(super) fn split(tail: &TailView, n_threads: usize) -> Vec<std::ops::Range<usize>> {
     let n_rows: usize = tail.chunks.iter().map(|chunk| chunk.len()).sum();
     let n_parts = (n_rows / ROWS_A_PART_MIN).clamp(1, n_threads.max(1));
@@ -148,7 +148,7 @@ fn scan_part(source: &Source, query: &BoundQuery, part: std::ops::Range<usize>) 
     }
 }
 
-/// The rows of a chunk that the view sees and the filter keeps: one mask, before anything else.
+/// The mask of a chunk's rows that are visible and match the filter, computed before ranking.
 pub(super) fn visible(
     chunk: &Chunk,
     source: &Source,
@@ -234,7 +234,7 @@ impl VectorScan {
                 let vector = vectors.rows(row..row + 1, &mut self.scratch);
                 self.query.finite(self.distances[row], vector)
             };
-            // An equal distance may still win by its id.
+            // A tie on distance may still win on id.
             if distance <= self.best.threshold() {
                 let id = rows::id_at(rows::id_column(chunk.rows()), row);
                 let place = Place::Tail {

@@ -1,4 +1,4 @@
-//! Reads over segments: the same documents must answer alike wherever they lie.
+//! Reads over segments: results must not depend on where the documents are stored.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -61,7 +61,7 @@ const N_SEGMENTS: usize = 3;
 
 type Document = Vec<(AttrId, Value)>;
 
-/// The schema after `age` changes: attributes come with time, one of the first is dropped at the end.
+/// The schema after `age` changes: attributes are added over time, and an early one is dropped at the end.
 fn schema_at(age: usize) -> NamespaceSchema {
     let scalar = AttributeType::Scalar;
     let steps: [&[(&str, AttributeType)]; N_SEGMENTS + 1] = [
@@ -94,7 +94,7 @@ fn schema_at(age: usize) -> NamespaceSchema {
         }
     }
     if age > 0 {
-        // Lists that were all empty have got a type.
+        // Lists that were always empty gain an element type.
         let tags = schema.attributes.get_mut("tags").expect("declared");
         tags.kind = AttributeType::Array(ScalarType::Int);
     }
@@ -182,7 +182,7 @@ impl World {
     async fn new(seed: &mut Seed) -> Self {
         let bucket: Arc<dyn Bucket> = Arc::new(ObjectBucket::memory());
         let schema = schema_at(N_SEGMENTS);
-        // What each place holds; a later version kills the earlier ones.
+        // The documents of each part. A later version supersedes earlier ones.
         let mut places: Vec<BTreeMap<u64, Document>> = vec![BTreeMap::new(); N_SEGMENTS + 1];
         let mut documents = BTreeMap::new();
         let mut newest_place = BTreeMap::new();
@@ -244,7 +244,7 @@ impl World {
         }
     }
 
-    /// The spread state, with readers that know nothing yet.
+    /// The spread state, with cold readers.
     fn spread(&self) -> Source {
         let bucket: Arc<dyn Bucket> = Arc::clone(&self.counting) as Arc<dyn Bucket>;
         let cache = cache(Arc::clone(&bucket));
@@ -476,7 +476,7 @@ fn ints_from(least: i64) -> Filter {
     }
 }
 
-/// What costs least, and each plan there is.
+/// The planner's own choice, then each plan forced.
 fn plans() -> impl Iterator<Item = Option<Plan>> {
     std::iter::once(None).chain(Plan::ALL.map(Some))
 }

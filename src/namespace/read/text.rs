@@ -1,5 +1,5 @@
-//! Scores of text. What a row scores depends on how many rows of all have a token, so that every part is asked for its
-//! lists first, all at once; then rows are scored without a wait.
+//! Text scoring. Scores depend on global document frequencies, so the posting lists of all parts are loaded first, concurrently.
+//! Rows are then scored without I/O.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -26,11 +26,11 @@ use crate::segment::TextQuery;
 use crate::text::{self, Analyzer, Marked};
 use crate::types::{AttrId, Value};
 
-/// What all clauses of a query need to score any row.
+/// The scoring state of all text clauses of a query.
 #[derive(Debug)]
 pub(super) struct Texts(Vec<Clause>);
 
-/// One clause: the lists of each part, and how rows are scored by them.
+/// A text clause: its posting lists in each part, and its scorer.
 #[derive(Debug)]
 pub(super) struct Clause {
     text: Arc<TextClause>,
@@ -38,18 +38,18 @@ pub(super) struct Clause {
     pub(super) scorer: Scorer,
     chunks: Vec<Postings>,
     segments: Vec<Postings>,
-    /// The score of the last row of the best part so far, as its bits: rows of the others that score less are in no answer.
+    /// The highest k-th score of any part so far, as `f64` bits. Rows that score less cannot be in the result.
     floor: AtomicU64,
 }
 
-/// Scores of some rows: by the column that they lie in.
+/// Row scores, per score column.
 pub(super) type Numbers = Vec<(AttrId, Vec<f64>)>;
 
 impl Texts {
-    /// Looks up what clauses ask for, in the tail and in all segments. Errors: of the readers, naming the segment. Cancel
-    /// safe.
+    /// Loads the clauses' posting lists from the tail and all segments. Errors: from the readers, naming the segment.
+    /// Cancel safe.
     pub(super) async fn open(source: &Source, clauses: &[Arc<TextClause>]) -> Result<Self> {
-        // Futures that lend something would not be sent to other threads.
+        // Borrowing futures would not be `Send`.
         let opened: Vec<_> = clauses
             .iter()
             .map(|clause| Clause::open(source.clone(), Arc::clone(clause)))
@@ -63,13 +63,13 @@ impl Texts {
             .filter(|clause| columns.contains(&clause.column))
     }
 
-    /// The clause that a score is, if it is one on text and nothing else.
+    /// Returns the clause if `score` consists of a single text clause.
     pub(super) fn alone(&self, score: &BoundScore) -> Option<&Clause> {
         let column = score.text_alone()?;
         self.0.iter().find(|clause| clause.column == column)
     }
 
-    /// The scores of some rows of a part, in their order, by every clause.
+    /// Scores the given rows of a part by every clause, preserving their order.
     fn of_rows(&self, place: PartId, wanted: &[u32]) -> Result<Numbers> {
         let mut numbers = Vec::with_capacity(self.0.len());
         for clause in &self.0 {
@@ -88,7 +88,7 @@ impl Texts {
         Ok(numbers)
     }
 
-    /// The tokens that were asked for and that a row has.
+    /// The query terms that a row contains.
     pub(super) fn terms_of(&self, place: Place) -> Result<Vec<Box<str>>> {
         let mut terms = BTreeSet::new();
         let (part, row) = place.part();
@@ -103,7 +103,7 @@ impl Texts {
         Ok(terms.into_iter().collect())
     }
 
-    /// The parts of each row's text that score most by the clauses of a highlight.
+    /// The best-scoring fragments of each row's text for the clauses of a highlight.
     pub(super) fn highlight(
         &self,
         compute: &BoundCompute,
@@ -153,13 +153,13 @@ impl Texts {
         (0..batch.num_rows()).map(fragments).collect()
     }
 
-    /// Puts the scores of all rows of a chunk beside them.
+    /// Appends score columns to the rows of a chunk.
     pub(super) fn beside_chunk(&self, chunk: usize, batch: &RecordBatch) -> Result<RecordBatch> {
         let rows: Vec<u32> = (0..batch.num_rows() as u32).collect();
         rows::with_numbers(batch, self.of_rows(PartId::Tail(chunk), &rows)?)
     }
 
-    /// Puts the scores of rows beside them; all are of the part that the first is of.
+    /// Appends score columns to a batch. All rows must belong to the same part.
     pub(super) fn beside(&self, places: &[Place], batch: &RecordBatch) -> Result<RecordBatch> {
         let Some(first) = places.first() else {
             return Ok(batch.clone());
@@ -201,14 +201,14 @@ impl Clause {
         source.compute.run_sized(n_bytes, gather).await?
     }
 
-    /// What the last row of the best part so far scores.
+    /// The highest k-th score of any part so far.
     pub(super) fn floor(&self) -> f64 {
         f64::from_bits(self.floor.load(Ordering::Relaxed))
     }
 
-    /// Tells that enough rows score at least this.
+    /// Records that at least k rows reach `score`.
     pub(super) fn raise_floor(&self, score: f64) {
-        // Bits of scores, which are above 0, are in their order.
+        // Scores are positive, so their bits sort in numeric order.
         self.floor.fetch_max(score.to_bits(), Ordering::Relaxed);
     }
 
@@ -239,7 +239,7 @@ async fn of_part(part: &Part, clause: &TextClause) -> Result<Postings> {
     }
 }
 
-/// What a search needs of the chunks of the tail, and what it counts in them; threads share the chunks.
+/// Collects the posting lists and corpus statistics of the tail's chunks, in parallel.
 async fn of_tail(source: Source, text: Arc<TextClause>) -> Result<(Vec<Postings>, Corpus)> {
     let parts = tail::split(&source.tail, source.compute.n_threads());
     let n_bytes = source.tail.memory_bytes / parts.len().max(1) as u64;
@@ -271,7 +271,7 @@ fn of_chunks(
     Ok((found, corpus))
 }
 
-/// The lists of a chunk, from an index that is made on first use and goes with it.
+/// The posting lists of a chunk, from an index that is built on first use and dropped with the chunk.
 fn of_chunk(chunk: &Chunk, clause: &TextClause) -> Result<Postings> {
     let analysis = clause.settings.analysis;
     let made = chunk.derived((clause.attr, analysis), || {

@@ -1,4 +1,4 @@
-//! Numbers over rows: each part of the tail and each batch of a segment by itself, then merged.
+//! Aggregates: computed per tail part and per segment batch, then merged.
 
 use std::sync::Arc;
 
@@ -19,9 +19,9 @@ use crate::query::{BoundTotals, IndexedTotals, Totals};
 use crate::rows;
 use crate::segment::SegmentBatch;
 
-/// Computes numbers over the visible rows of a source.
+/// Computes aggregates over the visible rows of a source.
 ///
-/// Errors: as of a query, and `InvalidRequest` where groups take too much memory. Cancel safe.
+/// Errors: as for a query, and `InvalidRequest` if the groups take too much memory. Cancel safe.
 pub(super) async fn run(source: &Source, plan: &Arc<BoundTotals>) -> Result<Answered<Found>> {
     let (parts, looked) = scan::divided(source, plan.filter.as_ref());
     let segments: Vec<_> = parts
@@ -105,7 +105,7 @@ async fn of_segment_part(
             part.narrow(filter, choice.ahead()).await?
         }
     };
-    // How many rows live is known without a look at them.
+    // Counting live rows needs no scan.
     if filter.is_none() && all.offer_count(part.live.count()) {
         return Ok(all);
     }
@@ -133,7 +133,7 @@ async fn of_segment_part(
     Ok(all)
 }
 
-/// Computes numbers over the rows of a part from its columns; `None` where they do not tell all.
+/// Computes a part's aggregates from its index columns; `None` if those do not suffice.
 async fn by_columns(part: &Part, plan: &Arc<BoundTotals>) -> Result<Option<Totals>> {
     let footer = part.reader.footer().await?;
     let rows = Arc::clone(&part.live);

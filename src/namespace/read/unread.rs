@@ -1,4 +1,4 @@
-//! Index files that a read does without: what they would have told is read from the documents, row by row.
+//! Fallback for unreadable index files: the documents are scanned instead.
 
 use std::collections::BTreeMap;
 
@@ -9,23 +9,23 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::lsm::{Segment, SegmentId};
 use crate::types::limits;
 
-/// The segments whose index one read could not read, in part at least.
+/// The segments whose index a read found at least partly unreadable.
 #[derive(Debug, Default)]
 pub(crate) struct Unread(Mutex<Met>);
 
 #[derive(Debug, Default)]
 struct Met {
-    /// The first error of each.
+    /// The first error per segment.
     errors: BTreeMap<SegmentId, Error>,
-    /// Their live rows.
+    /// Total live rows of these segments.
     rows: u64,
 }
 
 impl Unread {
-    /// Gives what was read of the index file of a segment; `None` where it is damaged or gone, and documents may be
-    /// read instead: as many rows as segments that have no index yet may have.
+    /// Unwraps a read of a segment's index file; `None` if the file is corrupt or missing and the documents may be scanned
+    /// instead. The row limit is the same as for segments that have no index yet.
     ///
-    /// Errors: of the reading, where it is about another object, or there are too many rows.
+    /// Errors: the read's, if it concerns another object or there are too many rows.
     pub(super) fn or_documents<T>(
         &self,
         segment: &Segment,
@@ -52,7 +52,7 @@ impl Unread {
         Ok(None)
     }
 
-    /// What was met: an error for each segment.
+    /// Takes the recorded errors, one per segment.
     pub(super) fn take(&self) -> Vec<Error> {
         let met = std::mem::take(&mut *self.0.lock());
         met.errors.into_values().collect()

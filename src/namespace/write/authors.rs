@@ -1,10 +1,10 @@
-//! Authors: which API key wrote what of a group of requests. Pure.
+//! Attributes the changes of a group to the API keys that wrote them. Pure.
 
 use std::sync::Arc;
 
 use crate::lsm::entry::Author;
 
-/// The keys of a group's requests. Requests with the same key, one after the other, are of one author.
+/// The API keys of a group's requests. Consecutive requests with the same key share an author.
 #[derive(Debug, Default)]
 pub(super) struct Authors {
     all: Vec<Author>,
@@ -15,7 +15,7 @@ pub(super) struct Authors {
 }
 
 impl Authors {
-    /// Adds a request, sent with a key or without.
+    /// Adds a request and its API key, if any.
     pub(super) fn add(&mut self, key: Option<&Arc<str>>) {
         let key = key.map_or_else(|| Arc::from(""), Arc::clone);
         if self.all.last().is_none_or(|last| last.key != key) {
@@ -28,7 +28,7 @@ impl Authors {
         self.of_requests.push(self.all.len() - 1);
     }
 
-    /// Notes that the newest request made the batches up to `count`.
+    /// Attributes the new batches, up to `count`, to the latest request.
     pub(super) fn note_batches(&mut self, count: usize) {
         let newest = self.all.len().saturating_sub(1);
         self.of_batches.resize(count, newest);
@@ -54,7 +54,7 @@ impl Authors {
         }
     }
 
-    /// Lists those that changed something, for the entry; nobody where no request had a key.
+    /// Lists the authors that changed something, for the log entry; empty if no request had a key.
     pub(super) fn of_entry(self) -> Vec<Author> {
         if self.all.iter().all(|author| author.key.is_empty()) {
             return Vec::new();

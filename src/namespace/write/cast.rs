@@ -1,4 +1,4 @@
-//! Schemas that make vectors of lists: every document is written anew with its vector, by the same commit.
+//! Casts list attributes to vectors: the commit that changes the schema also rewrites every document.
 
 use std::sync::Arc;
 
@@ -10,10 +10,10 @@ use crate::types::document::{PatchByFilter, WriteBatch, WriteOutcome};
 use crate::types::filter::Filter;
 
 impl Namespace {
-    /// Writes a request that was refused once more, where its schema declares lists of numbers to be vectors.
+    /// Retries a rejected request as a cast if its schema declares a numeric list attribute to be a vector.
     ///
-    /// Errors: `refused` for any other request; `InvalidRequest` beside documents, for more documents than one write by
-    /// filter may patch, and naming the first that has no such vector.
+    /// Errors: `refused` for any other request; `InvalidRequest` if the request also writes documents, if the cast exceeds the
+    /// patch-by-filter limit, or naming the first document whose list is not a valid vector.
     pub(super) async fn write_with_casts(
         self: &Arc<Self>,
         request: Request,

@@ -20,22 +20,22 @@ use crate::types::settings::SettingsChange;
 use crate::types::{SlotName, WalSeq, limits};
 use crate::wal::Appended;
 
-/// Groups from here on are evaluated and encoded on the compute pool.
+/// Groups of at least this size are evaluated and encoded on the compute pool.
 const POOL_FROM_BYTES: usize = 64 << 10;
 
-/// Slots from here on are let go once they are committed: their rows are in memory, and only a node that opens
-/// or catches up reads them again.
+/// Slots of at least this size are evicted from the page cache once committed: their rows are in memory, and only a node that
+/// opens or catches up reads them again.
 const LET_GO_FROM_BYTES: usize = 64 << 10;
 
-/// How one try to append ended, where it is known.
+/// An append attempt whose outcome is known.
 pub(in crate::namespace) enum Tried {
     Committed(WalSeq, Applied),
-    /// The entry is certainly not in the log: evaluate again at the state the log has now.
+    /// The entry is definitely not in the log: evaluate again against the current state.
     Again,
 }
 
 impl Namespace {
-    /// Commits a group and gives each request its outcome.
+    /// Commits a group and returns the outcome of each request.
     pub(super) async fn commit_group(
         self: &Arc<Self>,
         slot: &mut Option<Log>,
@@ -89,7 +89,7 @@ impl Namespace {
             let (log, group) = self.evaluate(log, gathered, requests, batch).await?;
             *slot = Some(log);
             let Group { fates, commit } = group?;
-            // A refusal or a repetition may rest on a state that another node has left behind.
+            // A rejection may be based on a state that another node has superseded.
             let doubtful = |fate: &Fate| matches!(fate, Fate::Refused(_));
             if !caught_up && fates.iter().any(doubtful) {
                 self.catch_up(slot).await?;
@@ -151,9 +151,9 @@ impl Namespace {
 
     /// Appends one entry after the log's state and applies it.
     ///
-    /// `batch`: by what it can be found again where the log is truncated under it; without one the outcome
-    /// is unknown then. Errors: `Unavailable` where nothing was written (the log stands);
-    /// `OutcomeUnknown` (the log is discarded and opened again by the next one who needs it).
+    /// `batch` identifies the entry if the log is truncated concurrently; without it, the outcome is then unknown. Errors:
+    /// `Unavailable` if nothing was written (the log stays valid); `OutcomeUnknown` (the log is discarded and reopened on next
+    /// use).
     pub(in crate::namespace) async fn append(
         self: &Arc<Self>,
         slot: &mut Option<Log>,
@@ -163,7 +163,7 @@ impl Namespace {
         mut body: Body,
     ) -> Result<Tried> {
         if self.is_stopped() {
-            // What lies after a slot that cannot be read is not known: nothing is sent.
+            // The state after an unreadable slot is unknown, so send nothing.
             self.catch_up(slot).await?;
             return Ok(Tried::Again);
         }
@@ -185,8 +185,8 @@ impl Namespace {
                 };
                 match self.take_committed(log, state, committed, applied).await {
                     Ok(log) => *slot = Some(log),
-                    // The log has it, and every strong read finds it there: only this node's memory is
-                    // behind, and is read again by the next one who needs it.
+                    // The commit is durable and visible to strong reads. Only the in-memory state is stale, and it is reloaded on
+                    // next use.
                     Err(error) => {
                         let (namespace, error) = (&self.name, error.chain());
                         tracing::error!(%namespace, seq = %header.seq, error, "commit was not taken into memory");
@@ -197,12 +197,12 @@ impl Namespace {
             Ok(Appended::Lost) => {
                 self.shared.metrics.wal.lost_slots_total.inc();
                 *slot = Some(log);
-                // A lost slot proves that the batch is absent only while the log is whole: a void slot of a
-                // truncated block may have hidden a commit of ours whose answer was lost.
+                // A lost slot proves the batch absent only if the log was not truncated: a void slot in a truncated block may
+                // hide our own commit whose response was lost.
                 match self.catch_up(slot).await {
                     Ok(caught_up) if caught_up.reopened => self.look_up(slot, batch, from).await,
                     Ok(_) => Ok(Tried::Again),
-                    // The slot is another's, and damaged. Whole as the log is, the batch is in none.
+                    // The slot is another writer's, and corrupt. The anchor holds, so the batch is not in the log.
                     Err(error)
                         if error.kind() == ErrorKind::Corrupted
                             && matches!(self.wal.anchor_holds(anchor).await, Ok(true)) =>
@@ -232,7 +232,7 @@ impl Namespace {
         }
     }
 
-    /// Has the store let a committed slot go.
+    /// Hints that the store may evict a committed slot from the page cache.
     fn let_go(&self, slot: SlotName) {
         let bucket = Arc::clone(&self.shared.bucket);
         let key = path::slot(self.id(), slot);
@@ -241,7 +241,7 @@ impl Namespace {
             .spawn(async move { bucket.let_go(&key).await });
     }
 
-    /// Brings this node's memory up to its own commit. On an error the log is to be opened again.
+    /// Applies this node's own commit to its in-memory state. On error, the log must be reopened.
     async fn take_committed(
         self: &Arc<Self>,
         mut log: Log,
@@ -268,7 +268,7 @@ impl Namespace {
                 .segments
                 .observe(n_segments as f64);
         }
-        // Not after the entries of a flush itself: one that cannot succeed would ask for the next.
+        // Skipped for a flush's own entries: a failing flush would keep triggering the next.
         if brought_rows {
             self.consider_flush(&view);
         }
@@ -283,7 +283,7 @@ impl Namespace {
         Ok(log)
     }
 
-    /// After an anchor that did not hold: open again and ask the log itself.
+    /// Reopens the log after a failed anchor check and looks for the batch in it.
     async fn look_up(
         self: &Arc<Self>,
         slot: &mut Option<Log>,
@@ -299,13 +299,13 @@ impl Namespace {
             return Err(unknown(Error::unavailable("failpoint w4")));
         }
         let log = self.open_again().await.map_err(unknown)?;
-        // An error after it is the false alarm by itself: the log must find the batch.
+        // An error injected here only simulates the false alarm: the lookup must still find the batch.
         let _ = reopening.after().await;
         let fate = batch.map_or(BatchFate::Forgotten, |batch| {
             log.state.find_batch(batch, from)
         });
         if log.state.life == Life::Reaped {
-            // Its log had been removed: the slot that was sent may lie there alone.
+            // The log had already been removed, so the slot just sent may be an orphan.
             self.reap_again();
         }
         self.publish(&log);
@@ -332,7 +332,7 @@ impl Namespace {
         self.commit_alone(Life::Live, entry).await
     }
 
-    /// Commits an entry that is true of any state of a namespace that lives so. Errors: `NotFound` once it does not.
+    /// Commits an entry that is valid in any state with the given `life`. Errors: `NotFound` once `life` differs.
     pub(in crate::namespace) async fn commit_alone(
         self: &Arc<Self>,
         life: Life,
@@ -345,8 +345,8 @@ impl Namespace {
         committed.await?.ok_or_else(|| not_found(&self.name))
     }
 
-    /// Commits the entry that `decide` finds right after the newest state, and decides again wherever another writer was
-    /// faster; `None` where it finds none. Errors: its own; `Unavailable`, `OutcomeUnknown`.
+    /// Commits the entry that `decide` derives from the newest state, calling it again after each lost race; `None` if it returns
+    /// none. Errors: from `decide`; `Unavailable`, `OutcomeUnknown`.
     pub(in crate::namespace) async fn commit_decided(
         self: &Arc<Self>,
         decide: impl Fn(&State, Id16) -> Result<Option<Entry>> + Send + Sync,
@@ -389,7 +389,7 @@ impl Namespace {
     }
 }
 
-/// A commit that must mean something.
+/// Fails if a commit was a no-op.
 fn effective(seq: WalSeq, applied: Applied) -> Result<()> {
     match applied {
         Applied::Effective => Ok(()),

@@ -1,5 +1,4 @@
-//! What a group must know of segments before it is evaluated: documents that are patched or asked, and what
-//! filters match.
+//! Reads a group's inputs from segments before evaluation: documents for patches and conditions, and filter matches.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -17,54 +16,54 @@ use crate::rows::{self, raw};
 use crate::types::document::{RawValue, WriteBatch};
 use crate::types::{AttrId, DocId, IdKind};
 
-/// Ids whose documents are read at once, and bytes of such documents as they are on average: bounds memory.
+/// Limits on the documents read at a time, in ids and in estimated bytes. They bound memory.
 const IDS_AT_ONCE: usize = 1_024;
 const BYTES_AT_ONCE: u64 = 8 << 20;
 
 /// Documents by id, each a batch of one row.
 type Documents = HashMap<DocId, RecordBatch>;
 
-/// What segments say to a group, at the state it is evaluated against.
+/// The segment data that a group needs, as of the state it is evaluated against.
 #[derive(Debug, Default)]
 pub(super) struct Gathered {
-    /// Documents of ids that the tail does not know.
+    /// Documents whose ids are not in the tail.
     pub(super) documents: Documents,
-    /// Ids whose documents did not fit.
+    /// Ids whose documents exceeded the memory budget.
     pub(super) beyond: BTreeSet<DocId>,
-    /// What the filters of the first request match; only it has any.
+    /// The filter matches of the first request, the only one that can have filters.
     pub(super) matched: Option<Matched>,
-    /// The first request bound to the state's schema, where that was needed already.
+    /// The first request, if it has already been bound to the state's schema.
     pub(super) bound: Option<BoundWrite>,
     /// Logical bytes of the documents.
     pub(super) bytes: usize,
-    /// How many bytes of them there is room for.
+    /// The memory budget for documents, bytes.
     pub(super) most_bytes: u64,
 }
 
-/// What the filters of one request match, ascending.
+/// The ids that a request's filters match, ascending.
 #[derive(Debug, Default)]
 pub(super) struct Matched {
     pub(super) deletes: Vec<DocId>,
     pub(super) patches: Vec<DocId>,
-    /// Whether more match than may be changed at once.
+    /// Whether more documents match than one write may change.
     pub(super) remaining: bool,
-    /// Why the request cannot be done, where it cannot.
+    /// The reason the request is rejected, if any.
     pub(super) refused: Option<Error>,
 }
 
-/// What is known of an id.
+/// The outcome of looking up an id.
 #[derive(Debug)]
 pub(super) enum Known {
-    /// Its document, as a batch of one row.
+    /// The document, as a one-row batch.
     Document(RecordBatch),
-    /// There is none.
+    /// No such document.
     Missing,
-    /// There may be one, for which there was no room.
+    /// The document may exist, but the memory budget was exhausted.
     Beyond,
 }
 
 impl Gathered {
-    /// What segments have of an id that the tail does not know.
+    /// Looks up an id that is not in the tail among the documents read from segments.
     pub(super) fn stored(&self, id: &DocId) -> Known {
         match self.documents.get(id) {
             Some(document) => Known::Document(document.clone()),
@@ -75,9 +74,9 @@ impl Gathered {
 }
 
 impl Namespace {
-    /// Reads what a group needs of segments. What the tail knows is newer, and is not read.
+    /// Reads the segment data that a group needs, skipping ids that have a newer version in the tail.
     ///
-    /// Errors: of the readers; what is wrong with a request is told when its turn comes. Cancel safe.
+    /// Errors: from the readers. Invalid requests are reported later, during evaluation. Cancel safe.
     pub(super) async fn gather(
         self: &Arc<Self>,
         log: &Log,
@@ -89,7 +88,7 @@ impl Namespace {
         };
         let view = self.view();
         if log.state.settings().read_only {
-            // Whatever is asked is refused, or was done before.
+            // Every request will be rejected or is an idempotent replay.
             return Ok(gathered);
         }
         // Only the first request of a group has filters.
@@ -101,7 +100,7 @@ impl Namespace {
             return Ok(gathered);
         }
         let mut whole = wanted(log, requests, patched_ids)?;
-        // Those that filters match have been read.
+        // Documents matched by filters have already been read.
         whole.retain(|id| !gathered.documents.contains_key(id));
         let mut asked = wanted(log, requests, asked_ids)?;
         asked.retain(|id| !whole.contains(id) && !gathered.documents.contains_key(id));
@@ -115,8 +114,7 @@ impl Namespace {
         Ok(gathered)
     }
 
-    /// What the filters of the first request match at the state before its group, and the documents of segments
-    /// that they patch.
+    /// Evaluates the first request's filters against the state before the group, and reads the segment documents they patch.
     async fn add_matched(
         self: &Arc<Self>,
         gathered: &mut Gathered,
@@ -124,7 +122,7 @@ impl Namespace {
         view: &View,
         batch: &WriteBatch,
     ) -> Result<()> {
-        // What does not bind is refused when its turn comes.
+        // A request that fails to bind is rejected during evaluation.
         let Ok(bound) = bind::bind(&log.state.schema, batch) else {
             return Ok(());
         };
@@ -175,7 +173,7 @@ impl Namespace {
         if let (Some((filter, patch)), Some(asked)) = (&bound.patch_filter, &batch.patch_by_filter)
         {
             let most = limits.patch_by_filter_rows;
-            // Those deleted just now are no documents any more, and may be the smallest.
+            // Over-fetch: the ids just deleted no longer count and may be the smallest.
             let wanted = most.saturating_add(matched.deletes.len());
             let (mut ids, mut more) = self.matching(view, filter, wanted).await?;
             ids.retain(|id| matched.deletes.binary_search(id).is_err());
@@ -198,7 +196,7 @@ impl Namespace {
         Ok((matched, documents))
     }
 
-    /// How many of these documents fit, patched, into some bytes; and those of them that segments have.
+    /// Returns how many of these documents fit in `room` bytes once patched, and those of them that are stored in segments.
     async fn fitting(
         self: &Arc<Self>,
         log: &Log,
@@ -238,7 +236,7 @@ impl Namespace {
         Ok((n_fit, fitting))
     }
 
-    /// Reads documents as long as there is room for them.
+    /// Reads documents until the memory budget is exhausted.
     async fn add_documents(
         self: &Arc<Self>,
         gathered: &mut Gathered,
@@ -263,8 +261,8 @@ impl Namespace {
     }
 }
 
-/// Permits the filters of a request to read what they need of segments that lack an index for it, under the schema
-/// that it brings. Errors: `Unavailable` with code `index_building`.
+/// Checks that a request's filters may scan the segments that lack an index they need under the request's schema. Errors:
+/// `Unavailable` with code `index_building`.
 fn permit(view: &View, bound: &BoundWrite) -> Result<()> {
     let mut columns = Columns::default();
     let patched = bound.patch_filter.iter().map(|(filter, _)| filter);
@@ -274,7 +272,7 @@ fn permit(view: &View, bound: &BoundWrite) -> Result<()> {
     indexing::permit(&view.state, &bound.schema, &columns.attrs, &columns.texts)
 }
 
-/// How many documents of segments are read at once: fewer where they are large.
+/// The number of documents to read at a time: fewer if they are large.
 fn ids_at_once(view: &View) -> usize {
     let average = |segment: &Arc<Segment>| segment.logical_bytes / segment.rows.max(1);
     let largest = view.state.segments.iter().map(average).max().unwrap_or(0);
@@ -282,17 +280,17 @@ fn ids_at_once(view: &View) -> usize {
     usize::try_from(fit).map_or(IDS_AT_ONCE, |fit| fit.clamp(1, IDS_AT_ONCE))
 }
 
-/// The ids of some operations that the tail does not know.
+/// The ids selected by `ids_of` that are not in the tail.
 fn wanted<'a>(
     log: &Log,
     requests: &'a [Request],
     ids_of: impl Fn(&'a WriteBatch) -> Vec<&'a RawValue>,
 ) -> Result<BTreeSet<DocId>> {
-    // Where there are segments there are documents, and the kind of their ids stands.
+    // Segments imply documents, so the id kind is fixed.
     let kind: Option<IdKind> = log.state.schema.id_kind;
     let mut wanted = BTreeSet::new();
     for id in requests.iter().flat_map(|request| ids_of(&request.batch)) {
-        // What is no id is refused when its turn comes.
+        // An invalid id is rejected during evaluation.
         if let Ok(id) = raw::doc_id(kind, id)
             && matches!(log.tail.get(&id)?, Latest::Unknown)
         {
@@ -302,7 +300,7 @@ fn wanted<'a>(
     Ok(wanted)
 }
 
-/// Takes bytes of some room; `false` if they do not fit.
+/// Subtracts `bytes` from `room`; `false` if they do not fit.
 fn take(room: &mut u64, bytes: u64) -> bool {
     let rest = room.checked_sub(bytes);
     *room = rest.unwrap_or(0);
@@ -317,7 +315,7 @@ fn id_bytes(id: &DocId) -> u64 {
     }
 }
 
-/// Which limit a write by filter is over.
+/// The limit that a write by filter exceeds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Over {
     Rows,
@@ -333,7 +331,7 @@ impl Over {
         }
     }
 
-    /// Why a write that may not be partial is refused. `most`: its rows.
+    /// The error for a write that may not be partial. `most` is its row limit.
     fn refusal(self, name: &str, most: usize, limits: WriteLimits) -> Error {
         let limit = match self {
             Self::Rows => format!("{most} rows"),
@@ -354,7 +352,7 @@ fn patched_ids(batch: &WriteBatch) -> Vec<&RawValue> {
     batch.patches.iter().map(|patch| &patch.id).collect()
 }
 
-/// The ids whose documents conditions look at; patches read theirs whole.
+/// The ids whose documents conditions read. Patches are excluded, as they read whole documents.
 fn asked_ids(batch: &WriteBatch) -> Vec<&RawValue> {
     let upserts = batch.upserts.iter().map(|document| &document.id);
     let upserts = upserts.filter(|_| batch.upsert_condition.is_some());
@@ -363,8 +361,8 @@ fn asked_ids(batch: &WriteBatch) -> Vec<&RawValue> {
     upserts.chain(deletes).collect()
 }
 
-/// Attributes that conditions may read: those that are filterable or searched by patterns or words, or may be made so by a request of
-/// the group.
+/// Attributes that conditions may read: those enabled for filters, patterns or full-text search, or that a request in the group
+/// may enable.
 fn filterable(view: &View, requests: &[Request]) -> Vec<AttrId> {
     let specs = requests
         .iter()

@@ -1,4 +1,4 @@
-//! A group of requests against one state: who applies, and the one entry they make. Pure.
+//! Evaluates a group of requests against one state and builds their single log entry. Pure.
 
 use std::sync::Arc;
 
@@ -17,20 +17,20 @@ use crate::rows;
 use crate::types::document::WriteOutcome;
 use crate::types::{DocId, NamespaceSchema, RowMap, WalSeq};
 
-/// What became of one request.
+/// The disposition of one request.
 #[derive(Debug)]
 pub(super) enum Fate {
-    /// It is part of the entry; `seq` is filled in once that is committed.
+    /// Included in the entry; `seq` is filled in after the commit.
     Applies(WriteOutcome),
-    /// The same request was committed before: its first outcome.
+    /// A replay of a committed request, with the original outcome.
     Repeats(WriteOutcome),
-    /// It repeats an earlier request of this group.
+    /// A replay of an earlier request in this group.
     RepeatsInGroup(usize),
-    /// It drops out, alone.
+    /// Rejected, without affecting the rest of the group.
     Refused(Error),
 }
 
-/// What a group comes to.
+/// An evaluated group.
 #[derive(Debug)]
 pub(super) struct Group {
     pub(super) fates: Vec<Fate>,
@@ -48,7 +48,7 @@ pub(super) struct Commit {
 
 /// Evaluates a group: request k against `state`, `tail` and `gathered` plus the effects of requests before it.
 ///
-/// Errors: `Internal` if the rows do not join or encode; a request's own faults are its fate.
+/// Errors: `Internal` if the rows cannot be concatenated or encoded. Per-request errors are returned in `fates`.
 pub(super) fn evaluate(
     state: &State,
     tail: &Tail,
@@ -67,12 +67,12 @@ pub(super) fn evaluate(
     Ok(Group { fates, commit })
 }
 
-/// What the requests so far come to.
+/// The accumulated changes of the requests evaluated so far.
 pub(super) struct Draft<'a> {
     state: &'a State,
     tail: &'a Tail,
     gathered: &'a Gathered,
-    /// The first request, where it was bound already.
+    /// The first request, if already bound.
     bound: Option<BoundWrite>,
     schema: Arc<NamespaceSchema>,
     batches: Vec<RecordBatch>,
@@ -171,7 +171,7 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Takes a bound request in, whole or not at all.
+    /// Applies a bound request atomically.
     fn take(
         &mut self,
         position: usize,
@@ -194,7 +194,7 @@ impl<'a> Draft<'a> {
         Ok(outcome)
     }
 
-    /// The current document of an id: of this group if it touched it, else of the state.
+    /// The current document of an id: from this group if it changed the id, otherwise from the state.
     pub(super) fn current(&self, id: &DocId) -> Result<Known> {
         match self.newest.get(id) {
             Some(Newest::Row { batch, row }) => {
@@ -209,17 +209,17 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// The schema that the requests so far leave behind.
+    /// The schema after the requests so far.
     pub(super) fn schema(&self) -> &NamespaceSchema {
         &self.schema
     }
 
-    /// For how many bytes of stored documents there is room.
+    /// The memory budget for stored documents, bytes.
     pub(super) fn most_bytes(&self) -> u64 {
         self.gathered.most_bytes
     }
 
-    /// How many batches of rows the requests so far have made.
+    /// The number of row batches produced so far.
     pub(super) fn n_batches(&self) -> usize {
         self.batches.len()
     }
@@ -241,7 +241,7 @@ impl<'a> Draft<'a> {
         })
     }
 
-    /// The net effect: each id once, by its newest version, rows in the order they came, deletes of one author after another's.
+    /// The net effect: the newest version of each id, with rows in arrival order and deletes grouped by author.
     #[allow(
         clippy::iter_over_hash_type,
         reason = "what comes out is sorted: rows by place, deletes by author and id"
@@ -300,7 +300,7 @@ fn check_body(keyed: &KeyedRequest, body: Id16) -> Result<()> {
     ))
 }
 
-/// Fills in the sequence and follows repetitions within the group.
+/// Fills in the seq and resolves replays within the group.
 pub(super) fn outcomes(fates: Vec<Fate>, seq: WalSeq) -> Vec<Result<WriteOutcome>> {
     let applied: Vec<Option<WriteOutcome>> = fates
         .iter()

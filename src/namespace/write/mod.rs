@@ -1,9 +1,8 @@
-//! The write arrow, top to bottom: queue, gather a group, commit it, answer.
+//! The write path: enqueue, form a group, commit it, respond.
 //!
-//! Requests that arrive while a commit is on its way form the next group. A group is evaluated at the
-//! newest known state, request by request, and becomes one slot. The commit runs on a task of its own:
-//! a client that hangs up cannot leave it half done. Read `group.rs` next, then `stage.rs`, `gather.rs`,
-//! `commit.rs`.
+//! Requests that arrive while a commit is in flight form the next group. A group is evaluated against the newest known state,
+//! request by request, and becomes one slot. The commit runs on its own task, so a client that disconnects cannot leave it half
+//! done. Read `group.rs` next, then `stage.rs`, `gather.rs`, `commit.rs`.
 
 mod authors;
 mod cast;
@@ -30,14 +29,14 @@ use crate::telemetry::Span;
 use crate::types::document::{WriteBatch, WriteOutcome};
 use crate::types::limits;
 
-/// A request on its way into a commit.
+/// A write request awaiting commit.
 #[derive(Debug, Clone)]
 pub(crate) struct Request {
     pub(crate) batch: Arc<WriteBatch>,
     pub(crate) key: Option<IdempotencyKey>,
 }
 
-/// The way back to a request.
+/// The reply channel of a request.
 #[derive(Debug)]
 struct Reply {
     sender: oneshot::Sender<Result<WriteOutcome>>,
@@ -51,7 +50,7 @@ pub(crate) struct CommitQueue(Mutex<Waiting>);
 #[derive(Debug, Default)]
 struct Waiting {
     requests: VecDeque<(Request, Reply)>,
-    /// Whether a task is taking groups.
+    /// Whether the commit task is running.
     running: bool,
 }
 
@@ -104,11 +103,11 @@ impl Namespace {
         Ok(!std::mem::replace(&mut waiting.running, true))
     }
 
-    /// Commits groups until nobody waits.
+    /// Commits groups until the queue is empty.
     async fn commit_groups(self: &Arc<Self>) {
         loop {
             let mut slot = self.log.lock().await;
-            // Closed only now: everything that came while the last commit was on its way shares this one.
+            // Form the group under the lock, so that it includes all requests that arrived during the last commit.
             let Some((requests, replies)) = self.next_group() else {
                 return;
             };
@@ -121,7 +120,7 @@ impl Namespace {
             drop(slot);
             for (reply, outcome) in replies.into_iter().zip(outcomes) {
                 drop(reply.span);
-                // Nobody waits for it if the client has gone; the write stands.
+                // The client may have disconnected; the write stands.
                 let _ = reply.sender.send(outcome);
             }
         }
@@ -134,7 +133,7 @@ impl Namespace {
         let mut bytes = 0;
         while let Some((next, _)) = waiting.requests.front() {
             bytes += next.batch.bytes;
-            // What a filter matches is found at the state before the group: it must be the group's first.
+            // Filters are evaluated against the state before the group, so a write by filter must come first.
             let later = bytes > limits::GROUP_BYTES_MAX || next.batch.is_by_filter();
             if !requests.is_empty() && later {
                 break;

@@ -1,5 +1,4 @@
-//! Back-pressure: a tail that grows faster than it can be flushed slows its writers, then refuses them; segments that
-//! come faster than they can be merged slow them.
+//! Backpressure: writes are delayed, then rejected, when flushes fall behind. They are only delayed when merges fall behind.
 
 use std::sync::Arc;
 
@@ -10,10 +9,10 @@ use crate::runtime::clock::sleep_ms;
 
 /// Longest delay of one write, milliseconds.
 const DELAY_MS_MAX: u64 = 500;
-/// The fewest segments that any policy allows: fewer are never looked at closely.
+/// The lowest segment limit of any merge policy. Below it, the policy need not be consulted.
 const MAX_SEGMENTS_LEAST: usize = 2;
 
-/// What to do with a write, by the memory its namespace's tail holds.
+/// The backpressure on a write, based on the tail's memory use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Pressure {
     None,
@@ -34,8 +33,8 @@ fn pressure(tail_bytes: u64, slow_bytes: u64, max_bytes: u64) -> Pressure {
     Pressure::Delay { ms }
 }
 
-/// The delay where there are so many small segments. It never refuses: what keeps merges from their work may be a
-/// segment that is damaged, and no flush mends that.
+/// The write delay for `n_small` small segments. Never rejects: merges may be blocked by a corrupt segment, which no flush
+/// repairs.
 fn crowding_ms(n_small: usize, max_segments: usize) -> u64 {
     let slow = max_segments.max(1).saturating_mul(2);
     let over = n_small.saturating_sub(slow).min(slow) as u64;
@@ -43,7 +42,7 @@ fn crowding_ms(n_small: usize, max_segments: usize) -> u64 {
 }
 
 impl Namespace {
-    /// How long a write waits for merges, milliseconds.
+    /// The write delay due to the merge backlog, milliseconds.
     fn wait_for_merges_ms(&self) -> u64 {
         let view = self.view();
         let n_segments = view.state.segments.len();
@@ -54,9 +53,9 @@ impl Namespace {
         crowding_ms(pick::n_small(&view.state, &policy), policy.max_segments)
     }
 
-    /// Delays or refuses a write, and has the tail flushed. Errors: `QuotaExceeded` at the limit.
+    /// Delays or rejects a write, and requests a flush. Errors: `QuotaExceeded` at the limit.
     ///
-    /// Commits ask for flushes too, but where every write is refused none comes: after a restart, say.
+    /// Commits request flushes too, but there are no commits while every write is rejected, e.g. after a restart.
     pub(super) async fn hold_back(self: &Arc<Self>) -> Result<()> {
         let options = &self.shared.options;
         let tail_bytes = self.view().tail.memory_bytes;

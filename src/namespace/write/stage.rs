@@ -1,4 +1,4 @@
-//! One request against the group before it: what it changes, worked out whole before any of it counts.
+//! Stages one request on top of its group: all changes are computed before any is applied.
 
 use arrow::array::RecordBatch;
 
@@ -10,7 +10,7 @@ use crate::rows;
 use crate::types::document::{Document, WriteBatch, WriteOutcome};
 use crate::types::{DocId, RowMap, limits};
 
-/// Where the newest version of an id in this group is.
+/// The location of an id's newest version in this group.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Newest {
     Row {
@@ -23,11 +23,11 @@ pub(super) enum Newest {
     },
 }
 
-/// What one request changes.
+/// The changes of one request.
 #[derive(Debug, Default)]
 pub(super) struct Changes {
     pub(super) newest: RowMap<DocId, Newest>,
-    /// Rows, to be put behind those of the group.
+    /// Rows to append to the group's.
     pub(super) batches: Vec<RecordBatch>,
     pub(super) outcome: WriteOutcome,
 }
@@ -35,7 +35,7 @@ pub(super) struct Changes {
 /// A patch of one document: its id, its row among the patches, the document as the request has it.
 type PatchOf<'a> = (DocId, u32, Option<&'a Document>);
 
-/// A request under way.
+/// A request being staged.
 pub(super) struct Stage<'a> {
     draft: &'a Draft<'a>,
     bound: &'a BoundWrite,
@@ -55,7 +55,7 @@ impl<'a> Stage<'a> {
         }
     }
 
-    /// Works the changes out. `matched`: what the request's filters match.
+    /// Computes the changes. `matched` holds the request's filter matches.
     ///
     /// Filters first, deletes before patches; then operations on ids, which are distinct.
     pub(super) fn run(mut self, position: usize, matched: Option<&Matched>) -> Result<Changes> {
@@ -72,7 +72,7 @@ impl<'a> Stage<'a> {
         let patched = self.patched(patches, &bound.patches, condition)?;
         let upserted = self.applying_upserts()?;
         let deleted = self.applying_deletes()?;
-        // Only now: no operation on ids sees another's change.
+        // Recorded last, so that no operation on ids sees another's change.
         self.note_patched(patched);
         self.note_upserted(upserted);
         self.note_deleted(deleted);
@@ -98,7 +98,7 @@ impl<'a> Stage<'a> {
         Ok(())
     }
 
-    /// The document of an id as this request finds it.
+    /// The document of an id as this request sees it.
     fn current(&self, id: &DocId) -> Result<Option<RecordBatch>> {
         let known = match self.changes.newest.get(id) {
             Some(Newest::Deleted { .. }) => Known::Missing,
@@ -117,8 +117,8 @@ impl<'a> Stage<'a> {
         }
     }
 
-    /// Stored documents that did not fit into memory: alone the request would not either, or its neighbours
-    /// took the room.
+    /// The error for stored documents over the memory budget: either the request alone is too large, or others in its group used
+    /// up the budget.
     fn too_large(&self) -> Error {
         let most = self.draft.most_bytes();
         match self.position {
@@ -185,8 +185,7 @@ impl<'a> Stage<'a> {
         Ok(applying)
     }
 
-    /// The documents that are there and whose condition holds, patched: whole rows, so that nobody who reads
-    /// the log needs to know what they were.
+    /// Patches the existing documents whose condition holds. Returns whole rows, so that log replay needs no earlier versions.
     fn patched<'p>(
         &self,
         wanted: impl Iterator<Item = PatchOf<'p>>,
@@ -278,7 +277,7 @@ impl<'a> Stage<'a> {
         }
     }
 
-    /// Adds rows; gives the number they will have in the group.
+    /// Adds a batch and returns its index within the group.
     fn push(&mut self, batch: RecordBatch) -> usize {
         self.changes.batches.push(batch);
         self.draft.n_batches() + self.changes.batches.len() - 1

@@ -80,7 +80,7 @@ fn request(key: &str, upserts: &[i64], deletes: &[i64]) -> Request {
     }
 }
 
-/// The entry that some requests make in an empty namespace.
+/// The commit that `requests` produce in an empty namespace.
 fn commit_of(requests: &[Request]) -> Commit {
     let state = State::initial(Rotation::default());
     let nothing = Gathered::default();

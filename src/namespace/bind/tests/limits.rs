@@ -1,12 +1,11 @@
-//! Every limit of documents: what just fits, and what does not.
+//! Boundary tests for every document limit.
 
 use serde_json::{Value as Json, json};
 
 use super::*;
 use crate::types::limits;
 
-/// One limit: what it is of, its types, the documents of a size, the size that just fits, and what the
-/// refusal of one more says.
+/// A limit: its name, attribute types, a document generator, the largest accepted size, and the error for one more.
 struct Limit {
     of: &'static str,
     types: &'static [(&'static str, &'static str)],
@@ -28,7 +27,7 @@ fn named(names: impl Iterator<Item = String>, value: &Json) -> Json {
     json!([row])
 }
 
-/// Text of 8 MiB under each of some names, and text of a size under one more.
+/// A document with several 8 MiB strings and one of variable size.
 fn large(n_rest: usize) -> Json {
     let whole = limits::DOCUMENT_BYTES_MAX / limits::ATTRIBUTE_VALUE_BYTES_MAX - 1;
     let value = json!("x".repeat(limits::ATTRIBUTE_VALUE_BYTES_MAX));
@@ -49,7 +48,7 @@ const LIMITS: &[Limit] = &[
     Limit {
         of: "bytes of an attribute's name",
         types: &[],
-        // Two bytes each, and one.
+        // Two-byte characters, plus one byte if the size is odd.
         rows: |size| {
             named(
                 std::iter::once("é".repeat(size / 2) + &"n".repeat(size % 2)),
@@ -311,7 +310,7 @@ fn datetimes_are_utc_milliseconds_however_they_were_written() {
         let expected = expected.map(|ms| Value::Datetime(Timestamp(ms)));
         assert_eq!(found, expected, "{text}");
     }
-    // The bare number of milliseconds is none.
+    // A bare number of milliseconds is not a datetime.
     let rows = json!([{"id": 1, "t": 5}]);
     let bound = bind(
         &NamespaceSchema::default(),

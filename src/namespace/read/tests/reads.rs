@@ -1,4 +1,4 @@
-//! What queries ask of the store, cold and again.
+//! Store requests of cold and warm queries.
 
 use super::*;
 
@@ -9,8 +9,8 @@ async fn query_again_asks_the_store_nothing() {
     let mut query = world.nearest(10);
     query.include = vec![("int".into(), world.attr("int"))];
     ask(&spread, &query).await.expect("an answer");
-    // The oldest segment has no vectors: its footer says so. The others: footer, vectors, and where they
-    // have a winner its id and attributes.
+    // The oldest segment has no vectors, so only its footer is read. The others: footer, vectors, and any winner's id and
+    // attributes.
     let cold = world.gets();
     assert!((5..=7).contains(&cold), "{cold}");
     ask(&spread, &query).await.expect("an answer");
@@ -42,7 +42,7 @@ async fn first_by_an_attribute_reads_indexes_and_the_rows_of_the_answer() {
     }]);
     query.filter = Some(world.filtered(&ints_from(2)));
     ask(&spread, &query).await.expect("an answer");
-    // Of each segment its footer, its index, and the rows that may be among the first.
+    // Per segment: the footer, the index and the candidate rows.
     assert_eq!(world.gets(), 3 * N_SEGMENTS as u64);
     ask(&spread, &query).await.expect("an answer");
     assert_eq!(world.gets(), 3 * N_SEGMENTS as u64);
@@ -65,7 +65,7 @@ async fn page_of_ids_reads_the_block_that_it_begins_in_and_its_rows() {
     let expected: Vec<DocId> = expected.map(|id| DocId::Uint(*id)).collect();
     let ids: Vec<DocId> = found.rows.iter().map(|row| row.id.clone()).collect();
     assert_eq!(ids, expected);
-    // Of each segment its footer, a block of ids and a page of the rows.
+    // Per segment: the footer, an id block and a page of rows.
     assert_eq!(world.gets(), 3 * found.looked.segments_searched);
 }
 

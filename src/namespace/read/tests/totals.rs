@@ -1,4 +1,4 @@
-//! Numbers over rows: as a plain loop over all documents gives them, wherever the documents lie.
+//! Aggregates must equal a naive loop over all documents, wherever those are stored.
 
 use super::*;
 use crate::namespace::read::totals;
@@ -29,7 +29,7 @@ fn aggregate(groups: &[(&str, bool)], limit: usize, filter: Option<Filter>) -> A
     }
 }
 
-/// The values of a document that make the keys of its groups.
+/// The group keys of a document.
 fn keys_of(world: &World, document: &Document, groups: &[(&str, bool)]) -> Vec<Vec<Value>> {
     let mut keys = vec![Vec::new()];
     for (name, each) in groups {
@@ -151,7 +151,7 @@ async fn totals_of_any_groups_are_those_of_a_plain_loop_wherever_documents_lie()
                     Found::Totals(totals) => {
                         let totals: Vec<Total> =
                             totals.into_iter().map(|(_, total)| total).collect();
-                        // No rows make no group, but the numbers of all rows are always there.
+                        // Empty input yields no groups, but ungrouped aggregates are always returned.
                         match totals[0] {
                             Total::Integer(0) => Vec::new(),
                             _ => vec![Group {
@@ -202,8 +202,7 @@ async fn numbers_of_an_indexed_filter_read_indexes_alone_and_again_nothing() {
         let scan::Answered { looked, .. } = totals::run(&spread, &Arc::new(plan))
             .await
             .expect("an answer");
-        // Of each segment its footer and, small as it is, all that is read of its index at once.
-        // The oldest has no texts, which its footer says.
+        // Per segment: the footer, and a single read of its small index. The footer of the oldest shows that it has no text.
         let searched = looked.segments_searched;
         assert!(searched >= 2, "{asked:?}");
         assert!(
