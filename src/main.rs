@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-/// Requests allocate on one thread and free on another, all the time and in all sizes.
+/// Requests constantly allocate on one thread and free on another, in all sizes.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -1,4 +1,4 @@
-//! API keys: only their SHA-256 digests are known, and compared in constant time.
+//! API keys, stored as SHA-256 digests and compared in constant time.
 
 use sha2::{Digest, Sha256};
 use subtle::{Choice, ConditionallySelectable, ConstantTimeEq};
@@ -6,10 +6,10 @@ use subtle::{Choice, ConditionallySelectable, ConstantTimeEq};
 use crate::config::KeyDigest;
 use crate::error::{Error, ErrorKind, Result};
 
-/// Characters of a digest that name its key in logs: enough to tell keys apart, useless as a key.
+/// Length of the digest prefix that identifies a key in logs: enough to distinguish keys, useless as a credential.
 const NAME_CHARS: usize = 8;
 
-/// Who sent a request.
+/// The authenticated sender of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Principal {
     /// The key's configured name, else `key-` and the start of its digest; `anonymous` on an open node.
@@ -23,13 +23,13 @@ pub struct Keyring {
 }
 
 impl Keyring {
-    /// Takes the keys of a configuration.
+    /// Creates a keyring from the configured keys.
     pub fn new(keys: Vec<KeyDigest>) -> Self {
         Self { keys }
     }
 
-    /// Reads `[name:]digest` texts. Errors: `InvalidRequest`, naming the position and never the text, which
-    /// might be a key pasted by mistake.
+    /// Parses `[name:]digest` strings. Errors: `InvalidRequest` with the position but never the string, which might be a key
+    /// pasted by mistake.
     pub fn from_digests(digests: &[String]) -> Result<Self> {
         let parse = |(idx, text): (usize, &String)| {
             KeyDigest::parse(text).ok_or_else(|| {
@@ -53,10 +53,10 @@ impl Keyring {
         self.keys.is_empty()
     }
 
-    /// Finds who holds the key `bearer`.
+    /// Authenticates the key `bearer`.
     ///
-    /// Every digest is compared whole, so that the time tells nothing about which one came close.
-    /// Errors: `Unauthenticated` for a missing, blank or unknown key.
+    /// Compares every digest in full, so timing does not leak partial matches. Errors: `Unauthenticated` for a missing, blank or
+    /// unknown key.
     pub fn verify(&self, bearer: Option<&str>) -> Result<Principal> {
         if self.is_open() {
             return Ok(Principal {

@@ -1,4 +1,4 @@
-//! Who may call: keys and the principals behind them.
+//! Authentication: API keys and their principals.
 //!
 //! Must not know: HTTP, status codes, where keys are configured. Read `auth.rs` first.
 

@@ -1,5 +1,4 @@
-//! The client of the command line: requests to a server, or to an engine that is opened here over a bucket. Both speak the
-//! same API.
+//! The CLI's API client. Sends the same requests to a server or to an in-process engine over a bucket.
 
 use std::io;
 use std::pin::Pin;
@@ -17,7 +16,7 @@ use crate::http::{App, Router, local, router};
 use crate::namespace::Engine;
 use crate::store;
 
-/// Body that is sent as it is read.
+/// A streaming request body.
 pub(super) type Parts = Pin<Box<dyn Stream<Item = io::Result<Bytes>> + Send>>;
 
 /// Address of a server.
@@ -34,7 +33,7 @@ pub(super) struct ServerArgs {
 }
 
 impl ServerArgs {
-    /// The address with a scheme, and without a slash at its end.
+    /// The URL with a scheme and no trailing slash.
     pub(super) fn url(&self) -> String {
         let scheme = if self.url.contains("://") {
             ""
@@ -50,7 +49,7 @@ impl ServerArgs {
 pub(super) struct TargetArgs {
     #[command(flatten)]
     server: ServerArgs,
-    /// Key for the server
+    /// API key for the server
     #[arg(
         long,
         value_name = "KEY",
@@ -58,7 +57,7 @@ pub(super) struct TargetArgs {
         hide_env_values = true
     )]
     api_key: Option<String>,
-    /// Without a server: with --storage-url the bucket is opened here
+    /// With --storage-url, the bucket is opened directly, without a server
     #[command(flatten)]
     settings: SettingsArgs,
 }
@@ -77,12 +76,12 @@ pub(super) enum Client {
 }
 
 impl Client {
-    /// Errors: `InvalidRequest` for wrong settings; `Unavailable` where the store does not answer.
+    /// Errors: `InvalidRequest` for invalid settings; `Unavailable` if the store is unreachable.
     async fn open(target: &TargetArgs) -> Result<Self> {
         if !target.settings.are_given() {
             store::open::provide_tls();
             let http = reqwest::Client::builder();
-            // A server that makes room for more takes nothing for a while.
+            // A server under backpressure may stop reading for a while.
             #[cfg(target_os = "linux")]
             let http = http.tcp_user_timeout(None);
             let http = http.build();
@@ -100,7 +99,7 @@ impl Client {
         let world = engine::world(&settings, &parts)?;
         let engine = Engine::new(world.clone(), engine::options(&settings));
         let app = App {
-            // Whoever can open the bucket needs no key.
+            // Direct access to the bucket needs no API key.
             keyring: Arc::new(Keyring::new(Vec::new())),
             ..engine::app(&engine, &settings, &parts, &world)
         };
@@ -110,14 +109,14 @@ impl Client {
         })
     }
 
-    /// Ends what was begun here.
+    /// Shuts down the in-process engine, if any.
     async fn close(self) {
         if let Self::Bucket { engine, .. } = self {
             engine.finish().await;
         }
     }
 
-    /// Asks for JSON. Errors: what the server says, with its kind as far as the status tells it.
+    /// Sends a JSON request. Errors: the server's error, with a kind derived from the status.
     pub(super) async fn ask(
         &self,
         method: &str,
@@ -131,7 +130,7 @@ impl Client {
         self.send(method, path, &[], body).await
     }
 
-    /// Sends a body as it comes, with headers beside it. Errors: as `ask`.
+    /// Sends a request with extra headers and a streaming body. Errors: as `ask`.
     pub(super) async fn send(
         &self,
         method: &str,
@@ -175,7 +174,7 @@ impl Client {
     }
 }
 
-/// Runs a command with a client for its target. Errors: of either.
+/// Runs a command with a client for its target. Errors: from opening the client or from the command.
 pub(super) fn with_client<T>(
     target: &TargetArgs,
     command: impl AsyncFnOnce(&Client) -> Result<T>,
@@ -188,7 +187,7 @@ pub(super) fn with_client<T>(
     })
 }
 
-/// An error as a server tells it.
+/// Converts an error response to an `Error`.
 fn refusal(status: u16, answer: &Value) -> Error {
     let message = answer["error"].as_str().unwrap_or_default();
     let message = match message {
@@ -198,7 +197,7 @@ fn refusal(status: u16, answer: &Value) -> Error {
     let kind = match status {
         404 => ErrorKind::NotFound,
         401 | 403 => ErrorKind::Unauthenticated,
-        // It may pass.
+        // Transient.
         408 | 429 => ErrorKind::Unavailable,
         400..500 => ErrorKind::InvalidRequest,
         _ => ErrorKind::Unavailable,
@@ -215,7 +214,7 @@ fn refusal(status: u16, answer: &Value) -> Error {
     }
 }
 
-/// Writes text into the path or the parameters of an address.
+/// Percent-encodes a path segment or query parameter.
 pub(super) fn encoded(text: &str) -> String {
     url::form_urlencoded::byte_serialize(text.as_bytes())
         .collect::<String>()

@@ -14,7 +14,7 @@ use crate::namespace::Engine;
 use crate::types::document::{AttributeSpec, Document, RawValue, SchemaSpec, WriteBatch};
 use crate::types::{AttributeType, DistanceMetric, FullTextChange, NamespaceName, ScalarType};
 
-/// Where the sample goes.
+/// The namespace that holds the sample.
 const NAMESPACE: &str = "tate";
 /// Dimensions of its vectors.
 const DIMS: usize = 64;
@@ -101,7 +101,7 @@ fn documents() -> Result<Vec<Document>> {
         .collect()
 }
 
-/// A bag of words hashed into `DIMS` signed buckets, of unit length: no model, and similar titles are near.
+/// Hashes a bag of words into a unit vector of `DIMS` signed buckets, so similar titles are close without a model.
 fn hashed(text: &str) -> [f32; DIMS] {
     let mut vector = [0.0_f32; DIMS];
     let words = text.split(|c: char| !c.is_alphanumeric());
@@ -119,7 +119,7 @@ fn hashed(text: &str) -> [f32; DIMS] {
     vector
 }
 
-/// Queries to try, as shell lines that work.
+/// Example queries as runnable shell commands.
 pub(super) fn queries(address: &str) -> String {
     let curl = |comment: &str, body: &str| {
         format!(

@@ -1,4 +1,4 @@
-//! `elacsym doctor`: are the settings sound, does the store keep the laws? Cleans up after crashes.
+//! `elacsym doctor`: validates the settings, runs the store's conformance checks and cleans up after crashes.
 
 use super::{preflight, wire};
 use crate::config::Settings;
@@ -6,7 +6,7 @@ use crate::error::Result;
 use crate::store;
 use crate::vector::kernel;
 
-/// Checks and tells. Errors: what is wrong first.
+/// Runs the checks and prints the results. Errors: the first failure.
 pub(super) fn doctor(settings: &Settings) -> Result<()> {
     println!("settings: sound");
     wire::runtime()?.block_on(async {

@@ -1,4 +1,4 @@
-//! Making an engine of the settings, for a server or for a command that does the work of one.
+//! Builds an engine from the settings, for the server and for commands that open a bucket directly.
 
 use std::sync::Arc;
 
@@ -12,10 +12,10 @@ use crate::namespace::{Compaction, Engine, EngineOptions, GarbageCollection, Wor
 use crate::runtime::memory::memory_bytes;
 use crate::runtime::{ComputePool, MemoryBudget};
 
-/// How long a request waits for memory for its body, milliseconds.
+/// Maximum wait for memory to hold a request body.
 const BODY_WAIT_MS: u64 = 2_000;
 
-/// The world of an engine: the parts, and threads for its work.
+/// Builds the engine's dependencies: the shared parts and a compute pool.
 pub(super) fn world(settings: &Settings, parts: &Parts) -> Result<World> {
     let compute = ComputePool::new(settings.compute.threads)?;
     let compute = compute.with_background(settings.compute.background_threads)?;
@@ -53,7 +53,7 @@ fn garbage_collection(settings: &GcSettings) -> GarbageCollection {
     }
 }
 
-/// What the settings say to an engine.
+/// Maps the settings to engine options.
 pub(super) fn options(settings: &Settings) -> EngineOptions {
     EngineOptions {
         always_check_anchor: settings.wal.freshness == Freshness::AlwaysCheck,
@@ -81,7 +81,7 @@ pub(super) fn options(settings: &Settings) -> EngineOptions {
     }
 }
 
-/// The HTTP API over an engine, as these settings have it.
+/// Builds the state of the HTTP API.
 pub(super) fn app(engine: &Engine, settings: &Settings, parts: &Parts, world: &World) -> App {
     App {
         engine: engine.clone(),

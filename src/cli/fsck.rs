@@ -1,4 +1,4 @@
-//! `elacsym fsck`: prints what a check of the store finds, and with `--repair` what was done about it.
+//! `elacsym fsck`: checks the store and prints the findings and any repairs.
 
 use super::wire::Parts;
 use super::{engine, wire};
@@ -11,16 +11,15 @@ use crate::types::NamespaceName;
 /// Options of a check.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Wish {
-    /// Repair what can be.
+    /// Repair where possible.
     pub(super) repair: bool,
-    /// Give up entries of logs that cannot be read.
+    /// Discard unreadable log entries.
     pub(super) accept_loss: bool,
-    /// Print a sum over the documents.
+    /// Print a checksum of the documents.
     pub(super) sum: bool,
 }
 
-/// Checks one namespace or all, and repairs what can be where that is asked for. Errors: `Corrupted` where something
-/// is damaged or missing, after all repairs.
+/// Checks one namespace or all, and optionally repairs them. Errors: `Corrupted` if objects remain damaged or missing.
 pub(super) fn fsck(settings: &Settings, namespace: Option<&str>, wish: Wish) -> Result<()> {
     let name = namespace.map(NamespaceName::parse).transpose()?;
     wire::runtime()?.block_on(async {
@@ -47,7 +46,7 @@ pub(super) fn fsck(settings: &Settings, namespace: Option<&str>, wish: Wish) -> 
     })
 }
 
-/// What takes an engine: repairs, sums.
+/// Runs the check with an engine, which repairs and checksums need.
 async fn with_engine(
     settings: &Settings,
     parts: Parts,
@@ -56,7 +55,7 @@ async fn with_engine(
 ) -> Result<Checked> {
     let engine = Engine::new(engine::world(settings, &parts)?, engine::options(settings));
     let (bucket, clock, entropy) = (parts.bucket, parts.clock, parts.entropy);
-    // It does what it is asked, and nothing by itself: no flush, no merge.
+    // Disable background flushes and merges.
     engine.drain();
     let done = match wish.repair {
         true => {
@@ -72,7 +71,7 @@ async fn with_engine(
     done
 }
 
-/// Names asked for at once.
+/// Namespaces per listing request.
 const NAMES_AT_ONCE: usize = 1_000;
 
 async fn print_sums(engine: &Engine, only: Option<&NamespaceName>) -> Result<()> {
@@ -93,7 +92,7 @@ async fn print_sums(engine: &Engine, only: Option<&NamespaceName>) -> Result<()>
     }
 }
 
-/// One that cannot be read does not hide the others: what is wrong has been told.
+/// Prints a namespace's checksum. A failure does not stop the others: the check has already reported it.
 async fn print_sum(engine: &Engine, name: &NamespaceName) {
     match engine.row_sum(name).await {
         Ok((seq, sum)) => println!(

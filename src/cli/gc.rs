@@ -1,4 +1,4 @@
-//! `elacsym gc`: deletes what nothing refers to any more, or tells what would go.
+//! `elacsym gc`: deletes unreferenced objects, or lists them in a dry run.
 
 use super::{engine, wire};
 use crate::config::Settings;
@@ -6,18 +6,17 @@ use crate::error::Result;
 use crate::namespace::{Collected, Engine, Reaped};
 use crate::types::NamespaceName;
 
-/// Names asked for in one listing.
+/// Namespaces per listing request.
 const NAMES_A_PAGE: usize = 500;
 
-/// Collects the garbage of one namespace, or of all and of deleted ones. Errors: of the first namespace that fails; those
-/// before it are done.
+/// Garbage-collects one namespace, or all including deleted ones. Errors: stops at the first namespace that fails.
 pub(super) fn gc(settings: &Settings, namespace: Option<&str>, dry_run: bool) -> Result<()> {
     let name = namespace.map(NamespaceName::parse).transpose()?;
     wire::runtime()?.block_on(async {
         wire::must_exist(&settings.storage.url).await?;
         let parts = wire::parts(settings).await?;
         let mut options = engine::options(settings);
-        // It does what it was asked to, and no more.
+        // Disable background work.
         options.compaction.enabled = false;
         options.gc.enabled = false;
         let engine = Engine::new(engine::world(settings, &parts)?, options);
@@ -37,7 +36,7 @@ async fn all(engine: &Engine, dry_run: bool) -> Result<()> {
         let page = engine.list("", after.as_ref(), NAMES_A_PAGE).await?;
         for name in &page.names {
             match collect(engine, name, dry_run, &mut total).await {
-                // Deleted meanwhile.
+                // Deleted since the listing.
                 Err(error) if error.code() == "namespace_not_found" => {}
                 collected => collected?,
             }

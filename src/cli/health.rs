@@ -1,4 +1,4 @@
-//! `elacsym health`: asks the server of these settings whether it is ready, for containers that have no other client.
+//! `elacsym health`: a readiness probe for containers that have no HTTP client.
 
 use std::io::{Read, Write};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream};
@@ -9,7 +9,7 @@ use crate::error::{Error, Result};
 
 const WAIT: Duration = Duration::from_secs(2);
 
-/// Errors: `Unavailable` with what the server said, or that there is none.
+/// Errors: `Unavailable` if the server is unreachable or not ready.
 pub(super) fn health(settings: &Settings) -> Result<()> {
     let address = reachable(settings.server.listen);
     let status = ask(address).map_err(|error| {
@@ -24,7 +24,7 @@ pub(super) fn health(settings: &Settings) -> Result<()> {
     }
 }
 
-/// An address that listens on all interfaces is reached through this machine's own.
+/// Maps a wildcard listen address to loopback.
 fn reachable(mut listen: SocketAddr) -> SocketAddr {
     if listen.ip().is_unspecified() {
         listen.set_ip(match listen.ip() {
@@ -35,14 +35,14 @@ fn reachable(mut listen: SocketAddr) -> SocketAddr {
     listen
 }
 
-/// The first line of the answer.
+/// Requests `/ready` and returns the status line.
 fn ask(address: SocketAddr) -> std::io::Result<String> {
     let mut stream = TcpStream::connect_timeout(&address, WAIT)?;
     stream.set_read_timeout(Some(WAIT))?;
     let request = format!("GET /ready HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes())?;
     let mut answer = String::new();
-    // Enough for the first line, whatever follows.
+    // Enough for the status line.
     stream.take(256).read_to_string(&mut answer)?;
     Ok(answer.lines().next().unwrap_or_default().to_owned())
 }

@@ -1,4 +1,4 @@
-//! `elacsym import`: files into a namespace.
+//! `elacsym import`: loads files into a namespace.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -18,16 +18,16 @@ use crate::runtime::OsEntropy;
 use crate::runtime::clock::sleep_ms;
 use crate::types::{Entropy, NamespaceName};
 
-/// Bytes of a file that are read and sent at once.
+/// Bytes read and sent per frame.
 const FRAME_BYTES: usize = 1 << 20;
-/// How long a server without an answer is left alone, milliseconds; then twice as long, up to the most.
+/// Initial retry backoff; doubles up to the maximum.
 const REST_MS: u64 = 500;
 const REST_MS_MAX: u64 = 4_000;
 const STDIN: &str = "/dev/stdin";
-/// Suffix of the schema that `export` writes beside a file.
+/// Suffix of the schema file that `export` writes next to its output.
 pub(super) const SCHEMA_SUFFIX: &str = ".schema.json";
 
-/// Endings of files, and their formats.
+/// File extensions and their formats.
 const ENDINGS: [(&str, &str); 12] = [
     ("ndjson", "ndjson"),
     ("jsonl", "ndjson"),
@@ -47,13 +47,13 @@ const ENDINGS: [(&str, &str); 12] = [
 pub(super) struct ImportArgs {
     #[command(flatten)]
     target: TargetArgs,
-    /// Files, folders, patterns such as 'data/*.csv', or - for standard input; also with .gz or .zst behind their names
+    /// Files, directories, patterns such as 'data/*.csv', or - for standard input; files may be compressed (.gz, .zst)
     #[arg(required = true, value_name = "FILE")]
     files: Vec<String>,
-    /// Namespace, which is made where there is none
+    /// Target namespace; created if it does not exist
     #[arg(long, short)]
     namespace: String,
-    /// ndjson, json, csv, tsv, parquet, arrow, npy or fvecs; default: as the file's name says
+    /// ndjson, json, csv, tsv, parquet, arrow, npy or fvecs [default: from the file extension]
     #[arg(long)]
     format: Option<String>,
     /// Column or field that holds the ids [default: id]
@@ -62,46 +62,46 @@ pub(super) struct ImportArgs {
     /// Column or field that holds the vectors [default: vector]
     #[arg(long, value_name = "NAME")]
     vector: Option<String>,
-    /// Renames a column or field; may be repeated
+    /// Rename a column or field; may be repeated
     #[arg(long, value_name = "OLD=NEW")]
     map: Vec<String>,
-    /// Numbers the rows from 1 where no column holds ids
+    /// Number the rows from 1 if there is no id column
     #[arg(long)]
     number_rows: bool,
-    /// Types and options of attributes, as in a write: JSON, or a file with it
+    /// Attribute types and options, as in a write: inline JSON or the path of a JSON file
     #[arg(long, value_name = "JSON")]
     schema: Option<String>,
     /// cosine_distance, euclidean_squared or dot_product, for the first vectors of a namespace
     #[arg(long, value_name = "NAME")]
     distance_metric: Option<String>,
-    /// Encoding of the text, such as shift_jis [default: found out]
+    /// Text encoding, such as shift_jis [default: detected]
     #[arg(long, value_name = "NAME")]
     encoding: Option<String>,
-    /// Sign before the fraction of a number: . or , [default: found out]
+    /// Decimal separator: . or , [default: detected]
     #[arg(long, value_name = "SIGN")]
     decimal: Option<String>,
     /// Order of dates such as 3/4/2024: dmy or mdy
     #[arg(long, value_name = "ORDER")]
     dates: Option<String>,
-    /// Rows that do not fit: abort ends the import, skip passes them over and tells them
+    /// Action on invalid rows: abort stops the import, skip reports them and continues
     #[arg(long, value_name = "WHAT", default_value = "abort")]
     on_error: String,
     /// Show the schema and the first rows; write nothing
     #[arg(long)]
     dry_run: bool,
-    /// Print what was done as JSON, one line for each file
+    /// Print the result as JSON, one line per file
     #[arg(long)]
     json: bool,
 }
 
-/// File that is to be imported.
+/// An input file.
 struct Input {
     path: PathBuf,
     format: String,
     packing: Option<&'static str>,
 }
 
-/// Imports files, one after the other. Errors: of the first file that fails; those before it are in.
+/// Imports files in order. Errors: stops at the first file that fails; earlier files stay imported.
 pub(super) fn import(args: &ImportArgs) -> Result<()> {
     let name = NamespaceName::parse(&args.namespace)?;
     let mut inputs = Vec::new();
@@ -118,7 +118,7 @@ pub(super) fn import(args: &ImportArgs) -> Result<()> {
     })
 }
 
-/// The files that an argument means. Errors: `NotFound`.
+/// Expands an argument to file paths. Errors: `NotFound`.
 fn found(argument: &str) -> Result<Vec<PathBuf>> {
     if argument == "-" {
         return Ok(vec![PathBuf::from(STDIN)]);
@@ -154,7 +154,7 @@ fn unreadable(path: &Path, error: std::io::Error) -> Error {
     Error::unavailable(format!("`{}` cannot be read", path.display())).with_source(error)
 }
 
-/// The format and the packing that a file's name tells.
+/// Infers the format and compression from a file name.
 fn ending(path: &Path) -> Option<(&'static str, Option<&'static str>)> {
     let name = path.file_name()?.to_string_lossy().to_lowercase();
     let (name, packing) = match (name.strip_suffix(".gz"), name.strip_suffix(".zst")) {
@@ -224,7 +224,7 @@ async fn one(
         let answer = client.send("POST", &path, &headers, Some(body)).await;
         bar.finish_and_clear();
         match answer {
-            // The server knows what it has of the file.
+            // The idempotency key lets the server skip pieces it already has.
             Err(error)
                 if error.kind() == ErrorKind::Unavailable && is_file && rest_ms <= REST_MS_MAX =>
             {
@@ -278,14 +278,14 @@ fn parameters(input: &Input, args: &ImportArgs) -> Result<String> {
 
 fn read_schema(path: &Path) -> Result<String> {
     let text = std::fs::read_to_string(path).map_err(|error| unreadable(path, error))?;
-    // A schema on many lines makes a long address.
+    // Minify the schema, since it goes into the URL.
     let schema: Value = serde_json::from_str(&text).map_err(|error| {
         Error::invalid(format!("`{}` is not JSON", path.display())).with_source(error)
     })?;
     Ok(schema.to_string())
 }
 
-/// Import that may be ended early: the next one of the same file goes on with its key, so that the server knows what it has.
+/// A resumable import. Persists its idempotency key, so that a rerun on the same file skips committed pieces.
 struct Attempt {
     key: String,
     note: PathBuf,
@@ -310,7 +310,7 @@ impl Attempt {
             Ok(key) if key.len() == 32 => key,
             _ => {
                 let key = format!("{:032x}", OsEntropy.next_u128());
-                // Without it a second run writes all again: the same documents.
+                // Best effort: without the key, a rerun just upserts the same documents again.
                 let _ = std::fs::write(&note, &key);
                 key
             }
@@ -330,7 +330,7 @@ fn progress(bytes: Option<u64>, shown: &str) -> ProgressBar {
         }
         None => "{prefix} {bytes} {binary_bytes_per_sec} {msg}",
     };
-    // It draws on a terminal only.
+    // The bar is drawn only on a terminal.
     let bar = match bytes {
         Some(bytes) => ProgressBar::new(bytes),
         None => ProgressBar::no_length(),
@@ -342,7 +342,7 @@ fn progress(bytes: Option<u64>, shown: &str) -> ProgressBar {
     bar
 }
 
-/// Reads a file as fast as it is taken.
+/// Streams a file at the consumer's pace.
 fn frames(file: File, bar: ProgressBar, counts_lines: bool) -> Parts {
     let state = (file, bar, 0_u64);
     Box::pin(stream::try_unfold(
@@ -367,7 +367,7 @@ fn frames(file: File, bar: ProgressBar, counts_lines: bool) -> Parts {
 
 fn report(shown: &str, name: &NamespaceName, answer: &Value, args: &ImportArgs) {
     let mut out = std::io::stdout().lock();
-    // A closed pipe ends nothing that was done.
+    // A closed pipe must not fail a completed import.
     let _ = if args.json {
         writeln!(out, "{answer}")
     } else if args.dry_run {

@@ -10,10 +10,10 @@ use crate::format::segment::Footer;
 use crate::format::{deletions, dirty, manifest, path, wal};
 use crate::store::Bucket;
 
-/// Bytes of the end of an index file that are read first.
+/// Size of the first read from the end of an index file.
 const END_BYTES: u64 = 256 << 10;
 
-/// Prints what lies under `key`.
+/// Prints the object at `key`, or lists the keys under it.
 pub(super) fn inspect(settings: &Settings, key: &str) -> Result<()> {
     wire::runtime()?.block_on(async {
         let url = &settings.storage.url;
@@ -27,7 +27,7 @@ pub(super) fn inspect(settings: &Settings, key: &str) -> Result<()> {
         }
         let shown = match key.rsplit_once('.') {
             Some((_, "idx")) => footer(&*parts.bucket, key).await?,
-            // What is known of the documents stands in the footer beside them.
+            // A Parquet file is described by the footer of its index file.
             Some((stem, "parquet")) => footer(&*parts.bucket, &format!("{stem}.idx")).await?,
             _ => {
                 let found = parts.bucket.get(key).await?.found();
@@ -47,7 +47,7 @@ fn not_found(bucket: &dyn Bucket, key: &str) -> Error {
     Error::new(ErrorKind::NotFound, "object_not_found", message)
 }
 
-/// Reads the footer at the end of an index file, in ever larger pieces from its end: nothing else is read.
+/// Finds the footer of an index file by reading progressively larger suffixes.
 async fn footer(bucket: &dyn Bucket, key: &str) -> Result<Json> {
     let listed = bucket.list(key, None, Some(1)).await?;
     let listed = listed.into_iter().find(|listed| listed.key == key);

@@ -38,36 +38,35 @@ struct Cli {
 enum Command {
     /// Serve the HTTP API over a bucket or a local directory
     Serve(ServeArgs),
-    /// Write files into a namespace: NDJSON, JSON, CSV, TSV, Parquet, Arrow, .npy, .fvecs
+    /// Import files into a namespace: NDJSON, JSON, CSV, TSV, Parquet, Arrow, .npy, .fvecs
     Import(import::ImportArgs),
-    /// Write a namespace into a file: NDJSON, CSV or Parquet
+    /// Export a namespace to a file: NDJSON, CSV or Parquet
     Export(export::ExportArgs),
-    /// Search a namespace; prints a line of JSON for each row
+    /// Search a namespace and print one line of JSON per row
     Query(namespaces::QueryArgs),
     /// List, describe, delete and undelete namespaces
     Ns(namespaces::NsArgs),
     /// Show a server's requests, latency, cache, store and busiest namespaces, live
     Top(top::TopArgs),
-    /// Print a stored object as JSON, or list keys; changes nothing
+    /// Print a stored object as JSON, or list keys (read-only)
     Inspect(InspectArgs),
-    /// Read and hash everything that is stored again, and tell what is damaged, missing or of no use; changes nothing
-    /// without --repair
+    /// Verify every stored object and report damaged, missing and orphaned ones (read-only without --repair)
     Fsck(FsckArgs),
-    /// Delete what nothing refers to any more, and what is left of deleted namespaces; or only tell what would go
+    /// Delete unreferenced objects and the data of deleted namespaces
     Gc(GcArgs),
-    /// Check the settings and that the store keeps every law Elacsym needs; remove leftovers of crashes
+    /// Validate the settings, run the store's conformance checks and remove files left by crashes
     Doctor(SettingsArgs),
-    /// Ask the server that these settings describe whether it is ready; exit code 0 if so
+    /// Check whether the configured server is ready; exits with 0 if so
     Health(SettingsArgs),
 }
 
-/// Where settings come from: defaults < file < environment `ELACSYM_SECTION__KEY` < flags.
+/// Sources of settings, by precedence: defaults < file < environment `ELACSYM_SECTION__KEY` < flags.
 #[derive(Debug, Args)]
 struct SettingsArgs {
     /// Bucket URL or directory: file:///DIR, s3://BUCKET/PREFIX, gs://, az://, memory:// [default: ./elacsym-data]
     #[arg(long, value_name = "URL")]
     storage_url: Option<String>,
-    /// Settings file; default config/elacsym.toml if there is one
+    /// Settings file [default: config/elacsym.toml, if it exists]
     #[arg(long, value_name = "PATH")]
     config: Option<PathBuf>,
     /// Any other setting, such as --set log.level=debug; may be repeated
@@ -79,7 +78,7 @@ struct SettingsArgs {
 struct ServeArgs {
     #[command(flatten)]
     settings: SettingsArgs,
-    /// Address and port to listen on; port 0 takes a free one
+    /// Address and port to listen on; port 0 picks a free one
     #[arg(long, value_name = "ADDR:PORT")]
     listen: Option<String>,
     /// Load 2,000 sample records into namespace `tate`, once, and print queries to try
@@ -91,7 +90,7 @@ struct ServeArgs {
 struct InspectArgs {
     #[command(flatten)]
     settings: SettingsArgs,
-    /// Key of the object, such as ns/ID/wal/000000000000/000; a key that ends with / is listed
+    /// Object key, such as ns/ID/wal/000000000000/000, or a prefix ending in / to list
     key: String,
 }
 
@@ -99,19 +98,17 @@ struct InspectArgs {
 struct FsckArgs {
     #[command(flatten)]
     settings: SettingsArgs,
-    /// Build damaged index files again from the documents, write damaged copies again, remove markers of objects that
-    /// are whole; what can only come from a backup is told
+    /// Rebuild damaged index files, rewrite damaged copies and remove stale quarantine markers; report objects that must be
+    /// restored from a backup
     #[arg(long)]
     repair: bool,
-    /// With --repair: give up entries of logs that cannot be read, with the documents in them, so that their namespaces
-    /// serve again
+    /// With --repair: discard unreadable log entries and their documents to bring their namespaces back online
     #[arg(long, requires = "repair")]
     accept_loss: bool,
-    /// Also print, for each namespace, how many documents it has and a sum over all of them that no flush and no merge
-    /// changes
+    /// Also print each namespace's document count and a checksum that is stable across flushes and merges
     #[arg(long)]
     sum: bool,
-    /// Namespace to check; default all
+    /// Namespace to check [default: all]
     namespace: Option<String>,
 }
 
@@ -119,15 +116,15 @@ struct FsckArgs {
 struct GcArgs {
     #[command(flatten)]
     settings: SettingsArgs,
-    /// Print the keys of what would be deleted; delete nothing
+    /// Print the keys that would be deleted; delete nothing
     #[arg(long)]
     dry_run: bool,
-    /// Namespace to collect the garbage of; default all, and deleted ones
+    /// Namespace to garbage-collect [default: all, including deleted ones]
     namespace: Option<String>,
 }
 
 impl SettingsArgs {
-    /// Whether any of them is.
+    /// Whether any of these flags was passed.
     fn are_given(&self) -> bool {
         self.storage_url.is_some() || self.config.is_some() || !self.set.is_empty()
     }
@@ -150,7 +147,7 @@ impl SettingsArgs {
     }
 }
 
-/// Runs the command line of this process. Exit codes: 0 done, 1 failed, 2 wrong usage or settings.
+/// Runs the CLI. Exit codes: 0 success, 1 failure, 2 invalid usage or settings.
 pub fn run() -> ExitCode {
     let cli = Cli::parse();
     let outcome = match &cli.command {
@@ -195,7 +192,7 @@ pub fn run() -> ExitCode {
     }
 }
 
-/// 2 where the command line or a setting is at fault, else 1.
+/// Returns 2 for invalid usage or settings, otherwise 1.
 fn exit_code(error: &Error) -> u8 {
     match error.code() {
         "invalid_config" | "invalid_request" | "invalid_namespace_name" | "invalid_store_url" => 2,

@@ -1,4 +1,4 @@
-//! `elacsym ns` and `elacsym query`: a look at namespaces from a terminal.
+//! `elacsym ns` and `elacsym query`: manage and search namespaces from a terminal.
 
 use std::io::Write;
 
@@ -17,27 +17,27 @@ pub(super) struct NsArgs {
 
 #[derive(Debug, Subcommand)]
 enum What {
-    /// List the names of namespaces
+    /// List namespaces
     List {
         #[command(flatten)]
         target: TargetArgs,
-        /// Beginning of the names
+        /// List only names with this prefix
         #[arg(default_value = "")]
         prefix: String,
     },
-    /// Tell rows, schema and what a namespace is made of, as JSON
+    /// Print a namespace's row count, schema and storage statistics as JSON
     Stats {
         #[command(flatten)]
         target: TargetArgs,
         namespace: String,
     },
-    /// Delete a namespace; for a day `undelete` brings it back
+    /// Delete a namespace; `undelete` can restore it during the undelete period (a day by default)
     Delete {
         #[command(flatten)]
         target: TargetArgs,
         namespace: String,
     },
-    /// Bring back the namespace that was deleted last under a name
+    /// Restore the most recently deleted namespace with this name
     Undelete {
         #[command(flatten)]
         target: TargetArgs,
@@ -50,20 +50,20 @@ pub(super) struct QueryArgs {
     #[command(flatten)]
     target: TargetArgs,
     namespace: String,
-    /// Words to search for, in all attributes that are searched by words; without any, rows come in the order of ids
+    /// Text to search for in all full-text attributes; if omitted, rows are ordered by id
     text: Option<String>,
     /// Filter, such as "year >= 1900 AND artist = 'Blake'"
     #[arg(long, short)]
     filter: Option<String>,
-    /// Rows at most
+    /// Maximum number of rows
     #[arg(long, short, default_value_t = 10)]
     limit: u32,
-    /// How rows are ranked, as in the API: '["year", "desc"]'
+    /// Ranking, as in the API: '["year", "desc"]'
     #[arg(long, value_name = "JSON", conflicts_with = "text")]
     rank_by: Option<String>,
 }
 
-/// Runs `ns`. Errors: what the server says.
+/// Runs `ns`. Errors: the server's error.
 pub(super) fn ns(args: &NsArgs) -> Result<()> {
     let (What::List { target, .. }
     | What::Stats { target, .. }
@@ -118,7 +118,7 @@ async fn list(client: &Client, prefix: &str) -> Result<()> {
     }
 }
 
-/// Runs `query`: prints each row as a line of JSON. Errors: what the server says.
+/// Runs `query`: prints each row as a line of JSON. Errors: the server's error.
 pub(super) fn query(args: &QueryArgs) -> Result<()> {
     let name = NamespaceName::parse(&args.namespace)?;
     let found = with_client(&args.target, async |client| {
@@ -171,7 +171,7 @@ async fn search(client: &Client, name: &NamespaceName, args: &QueryArgs) -> Resu
     client.ask("POST", &path, Some(&body)).await
 }
 
-/// Prints a line; whoever closes the pipe has read enough.
+/// Prints a line, ignoring a closed pipe.
 fn print(line: &str) {
     let _ = writeln!(std::io::stdout().lock(), "{line}");
 }

@@ -1,7 +1,7 @@
-//! The checks of a store before anything is written to it.
+//! Store checks that run before the first write.
 //!
-//! All laws are checked when a store is new. Over HTTP they are checked once for each location, which leaves a certificate in the
-//! bucket; a copy of the bucket has another location. Every later start creates the certificate again, which the store must refuse.
+//! A new store gets all conformance checks. Over HTTP they run once per location and leave a certificate in the bucket; a copied
+//! bucket has a different location. Each later start tries to create the certificate again, which the store must reject.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -21,15 +21,15 @@ use crate::store::{
 };
 use crate::types::NamespaceId;
 
-/// Version of the list of laws.
+/// Version of the conformance suite.
 const CONFORMANCE: u32 = 2;
-/// Attempts of a write whose answer is lost.
+/// Maximum attempts for a write whose response is lost.
 const WRITES_MAX: u32 = 4;
 
-/// Checks that the store keeps the laws. A store in use that takes no writes is served all the same, for queries,
-/// and is checked before its first write.
+/// Checks the store's conformance. An existing store that rejects writes still serves queries, and is checked before its first
+/// write.
 ///
-/// Errors: `Unavailable` naming the store and the law that it breaks.
+/// Errors: `Unavailable` naming the store and the failed check.
 pub(super) async fn check(parts: &mut Parts, storage: &StorageSettings) -> Result<()> {
     let bucket = &*parts.bucket;
     let record = bucket.get(path::STORE).await?.into_bytes();
@@ -55,7 +55,7 @@ pub(super) async fn check(parts: &mut Parts, storage: &StorageSettings) -> Resul
         true => check_put_if_absent(parts, &certificate).await,
         false => check_laws(parts).await,
     };
-    // An outage passes: the next start can refuse a store that was never checked.
+    // Outages are transient, so an uncertified store fails this start and is checked on the next.
     let may_serve = |error: &Error| match error.code() {
         "store_unavailable" => is_in_use,
         "unavailable" => is_certified,
@@ -110,7 +110,7 @@ pub(super) fn check_file_system(parts: &Parts, storage: &StorageSettings) -> Res
     }
 }
 
-/// Runs all laws. Errors: `Unavailable` naming the store and its answer to a first write, or the law that it breaks.
+/// Runs all conformance checks. Errors: `Unavailable` naming the store and the failed first write or check.
 pub(super) async fn check_laws(parts: &Parts) -> Result<()> {
     let (bucket, entropy) = (&*parts.bucket, &*parts.entropy);
     write(parts, || async {
@@ -144,7 +144,7 @@ async fn check_put_if_absent(parts: &Parts, existing: &str) -> Result<()> {
     }
 }
 
-/// Attempts a write until the store gives a clear answer.
+/// Retries a write until its outcome is known.
 async fn write<T: Send, F>(parts: &Parts, attempt: impl Fn() -> F + Send) -> Result<T>
 where
     F: Future<Output = Result<T, StoreError>> + Send,

@@ -1,4 +1,4 @@
-//! `elacsym serve`: wires everything, in one readable function, and shuts it down in reverse.
+//! `elacsym serve`: starts the components and shuts them down in reverse order.
 
 use std::io::Write;
 use std::path::Path;
@@ -26,7 +26,7 @@ pub(super) fn serve(settings: Settings, with_demo: bool) -> Result<()> {
     log::init(&settings.log)?;
     let runtime = wire::runtime()?;
     let ended = runtime.block_on(run(settings, with_demo));
-    // Dropping it would wait for blocked threads: a disk that never answers must not hold up the end.
+    // Dropping the runtime would wait for blocked threads, so a hung disk could block shutdown.
     runtime.shutdown_background();
     ended
 }
@@ -79,7 +79,7 @@ async fn run(settings: Settings, with_demo: bool) -> Result<()> {
     };
     engine.drain();
     let grace_ms = settings.server.shutdown_grace_ms;
-    // One limit for all: open requests, what they began, what others must learn of it, and what the next start finds.
+    // One deadline covers in-flight requests, the work they started, dirty hints and disk cache writes.
     let finish = async {
         if !served {
             server.await;
@@ -96,8 +96,7 @@ async fn run(settings: Settings, with_demo: bool) -> Result<()> {
     Ok(())
 }
 
-/// Opens the folder of the cache, if there is to be one. A cache only saves time: where it cannot be used, the server
-/// runs without.
+/// Opens the disk cache, if configured. On failure the server runs without it.
 async fn cache_disk(settings: &CacheSettings) -> Option<Arc<CacheFolder>> {
     let path = Path::new(settings.disk_path.as_deref()?);
     match CacheFolder::open(path, settings.disk_bytes).await {
@@ -109,7 +108,7 @@ async fn cache_disk(settings: &CacheSettings) -> Option<Arc<CacheFolder>> {
     }
 }
 
-/// Removes what crashed writers left in a local directory; nothing waits for it.
+/// Removes files that crashed writers left in a local directory. Runs in the background.
 async fn sweep(url: String) {
     match store::open::sweep(&url).await {
         Ok(Some(swept)) if swept.removed > 0 || swept.failed > 0 => {
@@ -141,7 +140,7 @@ fn background_options(settings: &Settings) -> BackgroundOptions {
     }
 }
 
-/// Prints a line for whoever started us; a closed standard output is no reason to stop.
+/// Prints and flushes a line for the parent process, ignoring a closed stdout.
 fn announce(line: &str) {
     let mut out = std::io::stdout().lock();
     let _ = writeln!(out, "{line}").and_then(|()| out.flush());

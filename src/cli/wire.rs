@@ -1,4 +1,4 @@
-//! Building the parts that every command shares: the runtime, the store with its decorators.
+//! Builds the parts that all commands share: the runtime, and the store with its layers.
 
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ pub(super) struct Parts {
     pub(super) metrics: Arc<Metrics>,
 }
 
-/// Makes the runtime that all commands run on.
+/// Builds the runtime for all commands.
 pub(super) fn runtime() -> Result<tokio::runtime::Runtime> {
     tokio::runtime::Builder::new_multi_thread()
         .enable_all()
@@ -32,7 +32,7 @@ pub(super) fn runtime() -> Result<tokio::runtime::Runtime> {
         .map_err(|error| Error::internal("cannot start the async runtime").with_source(error))
 }
 
-/// Opens the store: backend, then metrics, then retries, then counts of one request.
+/// Opens the store. From the inside out: backend, metrics, hedging, retries, per-request counts.
 pub(super) async fn parts(settings: &Settings) -> Result<Parts> {
     if settings.compute.instructions != AUTO {
         kernel::choose(&settings.compute.instructions)
@@ -83,7 +83,7 @@ fn options(settings: &Settings) -> StoreOptions {
             .map(str::to_owned),
         allow_http: storage.allow_http,
         request_timeout_ms: storage.request_timeout_ms,
-        // `Retrying` above it repeats and is seen by the metrics; the client itself does not.
+        // `Retrying` handles retries instead, so that the metrics see each attempt.
         retries_max: 0,
         environment: settings.environment.clone(),
         instance_metadata: storage.instance_metadata,
@@ -91,8 +91,7 @@ fn options(settings: &Settings) -> StoreOptions {
     }
 }
 
-/// Makes sure that there is something to look at: opening makes a missing directory, which is right for a
-/// server and wrong for a look at a mistyped one.
+/// Checks that the store exists. Opening creates a missing directory, which suits a server but would hide a mistyped path.
 ///
 /// Errors: `NotFound`.
 pub(super) async fn must_exist(url: &str) -> Result<()> {

@@ -1,4 +1,4 @@
-//! Columns of Arrow and Parquet files, turned into documents.
+//! Converts Arrow and Parquet columns to documents.
 
 use std::sync::Arc;
 
@@ -16,18 +16,18 @@ use crate::error::{Error, Result};
 use crate::types::document::{AttributeSpec, Document, RawValue, SchemaSpec};
 use crate::types::{AttributeType, ScalarType, Timestamp};
 
-/// Reader of record batches: knows which column holds the ids.
+/// Converter from record batches to documents.
 #[derive(Debug)]
 pub struct Columns {
     names: Names,
-    /// Whether rows are numbered from 1 for want of ids.
+    /// Whether to number rows from 1 if there is no id column.
     numbered: bool,
     rows: u64,
     schema: SchemaSpec,
 }
 
 impl Columns {
-    /// Begins a file.
+    /// Creates a converter for one file.
     pub fn new(names: Names, numbered: bool) -> Self {
         Self {
             names,
@@ -37,13 +37,12 @@ impl Columns {
         }
     }
 
-    /// Types that values do not tell by themselves; known once there was a batch.
+    /// Column types that cannot be inferred from values. Available after the first batch.
     pub fn schema(&self) -> &SchemaSpec {
         &self.schema
     }
 
-    /// Turns rows into documents. Errors: `InvalidRequest` naming a column of a type that no attribute has, or that there is
-    /// no column with ids.
+    /// Converts a batch to documents. Errors: `InvalidRequest` for an unsupported column type or a missing id column.
     pub fn piece(&mut self, batch: &RecordBatch) -> Result<Piece> {
         let fields = batch.schema();
         let names: Vec<&str> = fields
@@ -132,7 +131,7 @@ fn no_type(name: &str, kind: &DataType) -> Error {
     ))
 }
 
-/// The values of a column. Errors: its type, where no attribute has it.
+/// The values of a column. Errors: the column's type, if unsupported.
 fn values(column: &ArrayRef) -> std::result::Result<Vec<RawValue>, DataType> {
     let kind = column.data_type();
     let as_type = |wanted: &DataType| cast(column, wanted).map_err(|_| kind.clone());
@@ -169,7 +168,7 @@ fn values(column: &ArrayRef) -> std::result::Result<Vec<RawValue>, DataType> {
         DataType::Float16 | DataType::Float32 | DataType::Float64 | DataType::Decimal128(..) => {
             let values = as_type(&DataType::Float64)?;
             let values: &Float64Array = values.as_primitive::<Float64Type>();
-            // Programs write a missing number as NaN.
+            // NaN conventionally marks a missing number.
             mapped(
                 &|row| values.is_null(row) || values.value(row).is_nan(),
                 &|row| RawValue::Float(values.value(row)),
@@ -201,7 +200,7 @@ fn values(column: &ArrayRef) -> std::result::Result<Vec<RawValue>, DataType> {
             })
         }
         DataType::Dictionary(_, inner) => values(&as_type(inner)?)?,
-        // Vectors, mostly: spared a cast for each row.
+        // Fast path for vectors: avoids a cast per row.
         DataType::FixedSizeList(item, 1..)
             if *item.data_type() == DataType::Float32
                 && column.as_fixed_size_list().values().null_count() == 0 =>

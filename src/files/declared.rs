@@ -1,4 +1,4 @@
-//! Declared types, applied to values as files hold them: numbers written as text, and dates written as numbers.
+//! Coerces file values to their declared types: strings to numbers, and numbers to dates.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,14 +7,14 @@ use super::table;
 use crate::types::document::{Document, RawValue};
 use crate::types::{AttributeType, ScalarType, Timestamp};
 
-/// Attributes whose declared type says how text and numbers are meant.
+/// The attributes whose values are coerced, and their declared types.
 #[derive(Debug, Default)]
 pub struct Declared {
     kinds: BTreeMap<String, ScalarType>,
 }
 
 impl Declared {
-    /// Picks numbers and dates from the types of a namespace.
+    /// Selects the numeric and datetime attributes of a namespace.
     pub fn new(types: &BTreeMap<String, AttributeType>) -> Self {
         let kinds = types.iter().filter_map(|(name, kind)| match kind {
             AttributeType::Scalar(
@@ -30,7 +30,7 @@ impl Declared {
         }
     }
 
-    /// Converts the values that are written otherwise than their type. Others stay, to be checked with all writes.
+    /// Coerces values where possible and leaves the rest to write validation.
     pub fn apply(&self, documents: &mut [Document]) {
         if self.kinds.is_empty() {
             return;
@@ -58,8 +58,8 @@ fn converted(kind: ScalarType, value: &RawValue) -> Option<RawValue> {
     written
 }
 
-/// Date that a number stands for: days as spreadsheets count them, or the time since 1970 in seconds, milliseconds,
-/// microseconds or nanoseconds. `None` for numbers that are too small or too large for any of them.
+/// Interprets a number as a spreadsheet serial date, or as Unix time in seconds, milliseconds, microseconds or nanoseconds.
+/// `None` if it is out of range for all of them.
 pub(super) fn date_of(number: &RawValue) -> Option<Timestamp> {
     const DAY_MS: f64 = 86_400_000.0;
     /// 1970-01-01 in a spreadsheet.
@@ -113,7 +113,7 @@ mod tests {
             let shown = format!("{written:?}");
             assert_eq!(read(ScalarType::Datetime, written), text(noon), "{shown}");
         }
-        // A year is no day, and a date stays as it is.
+        // A year is not a serial date, and date strings are left unchanged.
         for other in [RawValue::Int(2024), text("2024-01-01"), text("soon")] {
             assert_eq!(read(ScalarType::Datetime, other.clone()), other);
         }

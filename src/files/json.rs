@@ -1,46 +1,46 @@
-//! JSON files: a document on each line, a list of documents, or documents one after the other, however they are laid out.
+//! JSON files: NDJSON, an array of documents, or concatenated documents in any layout.
 
 use std::ops::Range;
 
 use super::Waiting;
 use crate::error::Result;
 
-/// Texts of the documents of a piece.
+/// The unparsed documents of a piece.
 #[derive(Debug, Default)]
 pub struct Texts {
-    /// All of them as one JSON list.
+    /// All documents as one JSON array.
     pub list: Vec<u8>,
-    /// Place of each in the list.
+    /// Byte range of each document in `list`.
     pub places: Vec<Range<usize>>,
-    /// The line on which each begins in the file, from 1.
+    /// First line of each document in the file, 1-based.
     pub lines: Vec<u64>,
 }
 
-/// Splitter of JSON text into documents. It finds where they end, and does not read them.
+/// Splits JSON text at document boundaries without parsing it.
 #[derive(Debug, Default)]
 pub struct Splitter {
     waiting: Waiting,
     form: Option<Form>,
-    /// Lines before what waits.
+    /// Lines consumed so far.
     lines: u64,
 }
 
-/// How the documents of a file follow each other.
+/// The layout of documents in a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Form {
-    /// Line by line: a broken document harms no other.
+    /// A document per line, so a malformed one does not affect the others.
     Lines,
-    /// Anywhere, in a list or not, with commas or without.
+    /// Free-form; commas and an enclosing array are optional.
     Anywhere,
 }
 
 impl Splitter {
-    /// Takes more text.
+    /// Appends input.
     pub fn push(&mut self, text: &[u8]) {
         self.waiting.text.extend_from_slice(text);
     }
 
-    /// The next piece. `is_over`: nothing comes any more. Errors: `InvalidRequest` for a document that is too large.
+    /// Returns the next piece; `is_over` marks the end of input. Errors: `InvalidRequest` for an oversized document.
     pub fn piece(&mut self, is_over: bool) -> Result<Option<Texts>> {
         let (form, mut places) = (&mut self.form, Vec::new());
         let cut = self.waiting.cut(is_over, |text, is_rest| {
@@ -91,7 +91,7 @@ fn breaks(text: &[u8]) -> u64 {
     text.iter().filter(|byte| **byte == b'\n').count() as u64
 }
 
-/// Tells the form by the first document: whether it ends on its line.
+/// Detects the layout from whether the first document fills exactly one line.
 fn form_of(text: &[u8]) -> Form {
     let text = text.trim_ascii_start();
     if text.first() != Some(&b'{') {
@@ -109,7 +109,7 @@ fn form_of(text: &[u8]) -> Form {
     }
 }
 
-/// Lines with anything on them, without the spaces around it.
+/// Ranges of the non-blank lines, trimmed.
 fn lines(text: &[u8]) -> Vec<Range<usize>> {
     let mut places = Vec::new();
     let mut start = 0;
@@ -124,13 +124,13 @@ fn lines(text: &[u8]) -> Vec<Range<usize>> {
     places
 }
 
-/// Values at the top of a text, or in a list that is one, which end in it; with `rest` also a last one that does not.
+/// Ranges of the complete values at top level or in a top-level array. `rest` includes a trailing incomplete one.
 fn documents(text: &[u8], rest: bool) -> Vec<Range<usize>> {
     let mut places = Vec::new();
     let mut at = 0;
     while let Some(byte) = text.get(at) {
         match byte {
-            // The brackets of a list of documents are as good as nothing: a text may begin within one.
+            // Ignore the enclosing array's punctuation: the text may start in the middle of it.
             b'[' | b']' | b',' => at += 1,
             byte if byte.is_ascii_whitespace() => at += 1,
             _ => {
@@ -147,7 +147,7 @@ fn documents(text: &[u8], rest: bool) -> Vec<Range<usize>> {
     places
 }
 
-/// End of the value that begins at `start`; `None` where the text ends before.
+/// End of the value at `start`; `None` if it is incomplete.
 fn value_end(text: &[u8], start: usize) -> Option<usize> {
     let mut depth = 0_usize;
     let mut at = start;
@@ -161,7 +161,7 @@ fn value_end(text: &[u8], start: usize) -> Option<usize> {
                 continue;
             }
             b'{' | b'[' => depth += 1,
-            // A bracket that closes nothing is a broken document of its own.
+            // An unmatched bracket counts as a malformed document.
             b'}' | b']' if depth <= 1 => {
                 return Some((at + usize::from(depth == 1)).max(start + 1));
             }
@@ -174,7 +174,7 @@ fn value_end(text: &[u8], start: usize) -> Option<usize> {
     }
 }
 
-/// End of the text whose opening quote is at `start`; `None` where it is not closed.
+/// End of the string whose opening quote is at `start`; `None` if it is unterminated.
 pub fn text_end(text: &[u8], start: usize) -> Option<usize> {
     let mut at = start + 1;
     loop {

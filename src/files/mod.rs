@@ -1,8 +1,8 @@
-//! Files that people bring: encodings, separators and spellings, read into documents.
+//! Readers that turn imported files into documents, detecting encodings, separators and value formats.
 //!
-//! Readers take bytes as they come and give pieces of bounded size. Where a piece ends depends on the file alone, so that the
-//! same file always gives the same pieces. Must not know: files on a disk, sockets, namespaces. Read `table/mod.rs` for CSV,
-//! `json.rs` for JSON; `text.rs` stands before both. `columns.rs` is for Arrow and Parquet, `vectors.rs` for numpy.
+//! Readers consume bytes incrementally and yield pieces of bounded size. Piece boundaries depend only on the file's content. Must
+//! not know: files on a disk, sockets, namespaces. Read `table/mod.rs` for CSV and `json.rs` for JSON; `text.rs` decodes the
+//! input of both. `columns.rs` handles Arrow and Parquet, `vectors.rs` NumPy.
 
 pub mod columns;
 pub mod declared;
@@ -20,38 +20,38 @@ use crate::rows::raw;
 use crate::types::document::Document;
 use crate::types::{RowSet, limits};
 
-/// Text of a piece, bytes: one commit.
+/// Input bytes per piece, the unit of writing.
 pub const PIECE_BYTES: usize = 8 << 20;
 
-/// Document that could not be read.
+/// A document that failed to parse.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Failure {
-    /// Its first line, from 1.
+    /// The document's first line, 1-based.
     pub line: u64,
     /// The cause.
     pub error: String,
 }
 
-/// Documents of a part of a file.
+/// The documents from one part of a file.
 #[derive(Debug, Default)]
 pub struct Piece {
     /// The documents.
     pub documents: Vec<Document>,
-    /// The line on which each begins, from 1.
+    /// First line of each document, 1-based.
     pub lines: Vec<u64>,
     /// Rows that could not be read.
     pub failures: Vec<Failure>,
-    /// Changes made on the way, in sentences.
+    /// Human-readable notes on conversions.
     pub notes: Vec<String>,
 }
 
 impl Piece {
-    /// Drops documents that a later one with the same id replaces; how many.
+    /// Keeps only the last document for each id. Returns the number dropped.
     pub fn drop_replaced(&mut self) -> usize {
         let mut later = RowSet::default();
         let mut stay = vec![true; self.documents.len()];
         for (stay, document) in stay.iter_mut().zip(&self.documents).rev() {
-            // What is no id is refused where it is written.
+            // The write path rejects invalid ids.
             if let Ok(id) = raw::doc_id(None, &document.id) {
                 *stay = later.insert(id);
             }
@@ -67,24 +67,24 @@ impl Piece {
     }
 }
 
-/// Names in a file, and what they are called in the namespace.
+/// Mapping from column names to attribute names.
 #[derive(Debug, Clone, Default)]
 pub struct Names {
-    /// The name of the ids, where it is told.
+    /// The id column, if specified.
     pub id: Option<String>,
-    /// New names by old ones.
+    /// New names, keyed by old name.
     pub renamed: BTreeMap<String, Arc<str>>,
 }
 
 impl Names {
-    /// Name in the namespace of a name in the file.
+    /// Returns the attribute name for a column name.
     pub fn of(&self, name: &Arc<str>) -> Arc<str> {
         self.renamed.get(&**name).unwrap_or(name).clone()
     }
 
-    /// Place of the ids among the columns of a file; `None` where its rows are numbered for want of any.
+    /// Index of the id column; `None` if there is none and rows are numbered instead.
     ///
-    /// Errors: `InvalidRequest` where there is none, with what to do.
+    /// Errors: `InvalidRequest` if the id column is missing.
     fn ids_among(&self, columns: &[&str], numbered: bool, place: &str) -> Result<Option<usize>> {
         let is = |name: &str| columns.iter().position(|column| *column == name);
         let is_like = |name: &str| {
@@ -108,18 +108,18 @@ impl Names {
     }
 }
 
-/// Characters of a file that are repeated in a message.
+/// Maximum characters of input quoted in a message.
 const QUOTED_CHARS_MAX: usize = 60;
 
 fn shown(text: &str) -> String {
     text.chars().take(QUOTED_CHARS_MAX).collect()
 }
 
-/// Text that waits to be cut into pieces.
+/// Buffered text that has not been cut into pieces yet.
 #[derive(Debug)]
 struct Waiting {
     text: Vec<u8>,
-    /// How much is looked at: more than a piece only where one document is larger.
+    /// Bytes to scan for a boundary. Exceeds the piece size only if a single document does.
     window: usize,
 }
 
@@ -133,10 +133,10 @@ impl Default for Waiting {
 }
 
 impl Waiting {
-    /// Cuts off the next piece: `end_of` finds the end of the last whole document in a text, 0 for none, and is told
-    /// whether the file ends there. `None` until more has come, or at the end.
+    /// Splits off the next piece; `None` if more input is needed or none is left. `end_of` receives the text and an end-of-file
+    /// flag, and returns the end of the last complete document, or 0.
     ///
-    /// Errors: `InvalidRequest` where one document is larger than a document may be.
+    /// Errors: `InvalidRequest` if a document exceeds the size limit.
     fn cut(
         &mut self,
         is_over: bool,

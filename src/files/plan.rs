@@ -1,4 +1,4 @@
-//! The schema of documents that come without one, told by all of the first piece: what a search is likely to need.
+//! Schema inference from the first piece, with defaults suited to search.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -10,52 +10,51 @@ use crate::rows::raw;
 use crate::types::document::{AttributeSpec, Document, RawValue, SchemaSpec};
 use crate::types::{AttributeType, FullTextChange, ScalarType, Timestamp, VectorElement};
 
-/// Lists of fewer floats are no vectors: prices, coordinates.
+/// Minimum length of an inferred vector. Shorter lists are more likely prices or coordinates.
 const VECTOR_DIMS_MIN: usize = 8;
-/// Values of text that is filtered by as well, bytes at most; the limit of one is four times as much.
+/// Maximum value size for a full-text attribute to be filterable too: a quarter of the hard limit.
 const FILTERED_BYTES_MAX: usize = 1_024;
-/// Words from which text is searched by words.
+/// Minimum words for a value to count as prose.
 const WORDS_MIN: usize = 3;
-/// Dates that numbers are taken for: from 1990 to 2050. Most numbers are none.
+/// Range in which a number is a plausible date: 1990 to 2050. Narrow, since most numbers are not dates.
 const LIKELY_DATES: Range<Timestamp> = Timestamp(631_152_000_000)..Timestamp(2_524_608_000_000);
-/// The name that is a vector without a word.
+/// The attribute that is implicitly a vector.
 const VECTOR: &str = "vector";
 
-/// Common traits of the values of an attribute.
+/// Statistics on the values of an attribute.
 #[derive(Debug, Default)]
 struct Seen {
     n_values: usize,
     n_floats: usize,
     n_integers: usize,
-    /// Texts of several words.
+    /// Strings of at least `WORDS_MIN` words.
     n_sentences: usize,
     longest: usize,
     n_texts: usize,
     n_lists: usize,
-    /// Whether a list has a fraction in it: a vector may be all zeros and ones, a set of them not.
+    /// Whether any list contains a fraction. A single vector may be all zeros and ones, but not all of them.
     has_fractions: bool,
-    /// The length of the lists, while it is the same.
+    /// The common length of the lists, if any.
     dims: Option<usize>,
     /// Numbers written as text.
     n_text_numbers: usize,
-    /// Numbers that may stand for dates.
+    /// Numbers that are plausible dates.
     n_number_dates: usize,
     first: Option<RawValue>,
 }
 
-/// Schema for the documents of a first piece.
+/// The schema inferred from the first piece.
 #[derive(Debug, Default)]
 pub struct Plan {
-    /// Types and options that their values do not tell by themselves.
+    /// Types and options that a plain write would not infer.
     pub schema: SchemaSpec,
     /// Whether there are vectors.
     pub has_vectors: bool,
-    /// Decisions, in sentences.
+    /// Human-readable notes on the decisions.
     pub notes: Vec<String>,
 }
 
-/// Plans the schema of attributes that the namespace does not know: `asked` is what the user declares, `found` what the file
-/// says of its columns.
+/// Infers a schema for attributes new to the namespace. `asked` holds the user's declarations, `found` the file's column types.
 pub fn plan(
     documents: &[Document],
     known: &BTreeMap<String, AttributeType>,
@@ -63,7 +62,7 @@ pub fn plan(
     asked: &SchemaSpec,
 ) -> Plan {
     let mut told = found;
-    // The namespace knows better than the file.
+    // The namespace's schema takes precedence over the file's.
     told.attributes.retain(|name, _| !known.contains_key(name));
     told.id_kind = asked.id_kind;
     told.attributes.extend(asked.attributes.clone());
@@ -86,7 +85,7 @@ pub fn plan(
     };
     for (name, seen) in seen {
         let text = AttributeSpec::plain(AttributeType::Scalar(ScalarType::String));
-        // A table tells the type of its texts, and no more.
+        // A table declares text columns as plain strings, which leaves their options open.
         let is_open = plan
             .schema
             .attributes
@@ -121,7 +120,7 @@ impl Seen {
             RawValue::Float(_) => self.n_floats += 1,
             RawValue::Int(_) | RawValue::Uint(_) => self.n_integers += 1,
             RawValue::String(text) => {
-                // One text that is no number settles it.
+                // Stop parsing after the first non-numeric string.
                 if self.n_text_numbers == self.n_texts {
                     self.n_text_numbers += usize::from(table::number(text.trim()).is_some());
                 }
@@ -146,7 +145,7 @@ impl Seen {
         }
     }
 
-    /// Another type that the values may be meant to have, in a sentence that says what settles it.
+    /// Returns a note if the values may be intended as another type, saying how to declare it.
     fn doubt(&self, name: &str) -> Option<String> {
         match self.first.as_ref()? {
             RawValue::String(first) if self.n_text_numbers == self.n_values => Some(format!(
@@ -167,7 +166,7 @@ impl Seen {
         }
     }
 
-    /// The options of the attribute; `None` where its values say enough.
+    /// The attribute's spec; `None` if default inference suffices.
     fn spec(&self, n_documents: usize) -> Option<AttributeSpec> {
         let plain = |kind: ScalarType| AttributeSpec::plain(AttributeType::Scalar(kind));
         if let Some(dims) = self.dims

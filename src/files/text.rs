@@ -1,4 +1,4 @@
-//! Text in whatever encoding it was saved, turned into UTF-8 as it comes.
+//! Encoding detection and streaming conversion to UTF-8.
 
 use std::fmt;
 
@@ -6,17 +6,17 @@ use encoding_rs::{Decoder, Encoding, WINDOWS_1252};
 
 use crate::error::{Error, Result};
 
-/// Bytes that tell an encoding.
+/// Bytes needed to detect a Unicode encoding.
 const MARK_BYTES: usize = 4;
 
-/// Bytes that tell a code page.
+/// Bytes sampled to detect a code page.
 const SAMPLE_BYTES: usize = 64 << 10;
 
-/// Decoder of the text of a file.
+/// Streaming decoder for a text file.
 #[derive(Debug, Default)]
 pub struct Text {
     encoding: Known,
-    /// The beginning of a character, or of the file.
+    /// An incomplete character, or the first bytes of the file.
     held: Vec<u8>,
     lines: u64,
     is_told: bool,
@@ -24,12 +24,12 @@ pub struct Text {
 
 #[derive(Default)]
 enum Known {
-    /// Nothing has come yet.
+    /// No input yet.
     #[default]
     Nothing,
     /// UTF-8, or plain ASCII so far.
     Utf8 { is_sure: bool },
-    /// Another one.
+    /// Any other encoding.
     Other(Decoder),
 }
 
@@ -44,7 +44,7 @@ impl fmt::Debug for Known {
 }
 
 impl Text {
-    /// Text in an encoding that is told, such as `shift_jis`. Errors: `InvalidRequest` for an unknown name.
+    /// Creates a decoder for a named encoding, such as `shift_jis`. Errors: `InvalidRequest` for an unknown name.
     pub fn in_encoding(name: &str) -> Result<Self> {
         let encoding = Encoding::for_label(name.trim().as_bytes()).ok_or_else(|| {
             Error::invalid(format!(
@@ -58,7 +58,7 @@ impl Text {
         })
     }
 
-    /// The encoding, where it was found out and is not UTF-8.
+    /// The detected encoding, unless it is UTF-8.
     pub fn guessed(&self) -> Option<&'static str> {
         match &self.encoding {
             Known::Other(decoder) if !self.is_told => Some(decoder.encoding().name()),
@@ -66,9 +66,9 @@ impl Text {
         }
     }
 
-    /// Appends what comes next to `out` as UTF-8. `is_last`: the file ends with it.
+    /// Decodes `bytes` and appends them to `out`; `is_last` marks the end of input.
     ///
-    /// Errors: `InvalidRequest` naming a byte that belongs to no character, and its line.
+    /// Errors: `InvalidRequest` naming the invalid byte and its line.
     pub fn push(&mut self, bytes: &[u8], is_last: bool, out: &mut Vec<u8>) -> Result<()> {
         if self.held.is_empty() && !matches!(self.encoding, Known::Nothing) {
             return self.decode(bytes, is_last, out);
@@ -116,7 +116,7 @@ impl Text {
                 rest.first().copied().unwrap_or_default()
             )));
         }
-        // No letter but those of ASCII so far: the code page of Western Windows programs.
+        // Only ASCII so far, so assume Windows-1252.
         let mut decoder = WINDOWS_1252.new_decoder_without_bom_handling();
         convert(&mut decoder, rest, is_last, out)?;
         self.encoding = Known::Other(decoder);
@@ -124,8 +124,8 @@ impl Text {
     }
 }
 
-/// Whether text that is not UTF-8 looks like that of Western Europe: its letters beyond ASCII stand alone between others. In
-/// the code pages of other scripts they follow each other, and so do the bytes of UTF-8 behind a damaged one.
+/// Whether non-UTF-8 text looks Western European, that is, its non-ASCII bytes are mostly isolated. They come in runs in other
+/// scripts' code pages and in corrupt UTF-8.
 fn is_western(text: &[u8]) -> bool {
     let text = &text[..text.len().min(SAMPLE_BYTES)];
     let is_letter = |byte: &u8| *byte >= 0x80;
@@ -135,7 +135,7 @@ fn is_western(text: &[u8]) -> bool {
     3 * n_pairs < n_letters
 }
 
-/// Tells UTF-16 by its mark, or by the zero bytes of its first character.
+/// Detects UTF-16 from a byte order mark or the zero byte in the first character.
 fn recognize(start: &[u8]) -> Result<Known> {
     let name = match start {
         [0xff, 0xfe, 0, 0, ..]

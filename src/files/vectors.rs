@@ -1,5 +1,4 @@
-//! Files of vectors alone, as numpy (`.npy`) and the benchmarks of nearest neighbours (`.fvecs`) have them. Rows are numbered
-//! from 0, as those programs do.
+//! Vector files from NumPy (`.npy`) and ANN benchmarks (`.fvecs`). Rows are numbered from 0, as in those tools.
 
 use std::sync::Arc;
 
@@ -20,12 +19,12 @@ pub struct Vectors {
     rows: u64,
 }
 
-/// How a row lies in the file.
+/// The binary layout of a row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Form {
     dims: usize,
     number: Number,
-    /// Bytes before the numbers of a row: their count again.
+    /// Size of the dimension count that precedes each row, in bytes.
     prefix: usize,
 }
 
@@ -61,13 +60,13 @@ fn array<const N: usize>(bytes: &[u8]) -> [u8; N] {
 }
 
 impl Vectors {
-    /// Takes more of the file.
+    /// Appends input.
     pub fn push(&mut self, bytes: &[u8]) {
         self.waiting.extend_from_slice(bytes);
     }
 
-    /// The next piece, and its bytes. `is_over`: nothing comes any more. Errors: `InvalidRequest` for a file of another kind,
-    /// or that breaks off.
+    /// Returns the next piece and its source bytes; `is_over` marks the end of input. Errors: `InvalidRequest` for a truncated
+    /// file or another format.
     pub fn piece(&mut self, is_over: bool) -> Result<Option<(Piece, Vec<u8>)>> {
         let Some(form) = self.settle(is_over)? else {
             return Ok(None);
@@ -113,7 +112,7 @@ impl Vectors {
         Ok(Some((piece, bytes)))
     }
 
-    /// Reads how the rows lie, and takes away what stands before them.
+    /// Determines the row layout and consumes the header.
     fn settle(&mut self, is_over: bool) -> Result<Option<Form>> {
         if self.form.is_some() {
             return Ok(self.form);

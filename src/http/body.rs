@@ -1,4 +1,4 @@
-//! Request bodies: bounded and paid for before they are held, decoded where compressed.
+//! Request bodies: size limits, memory reservation and decompression.
 
 use std::io::{Cursor, Read};
 
@@ -17,39 +17,38 @@ use crate::runtime::{Meter, Permit};
 use crate::telemetry::Span;
 use crate::types::limits;
 
-/// Bodies up to this size are parsed where they arrive, bytes; larger ones would hold up other requests.
+/// Largest body parsed on the event loop; larger ones would delay other requests.
 const INLINE_BYTES_MAX: usize = 64 << 10;
 
-/// First room of a body whose size is not known before, bytes; then it doubles.
+/// Initial buffer capacity for a body of unknown size; doubles as needed.
 const GROW_BYTES_MIN: u64 = 64 << 10;
 
-/// Answers up to this size are not counted, bytes: connections have more room than that.
+/// Largest response exempt from the memory budget; connection buffers are larger anyway.
 const ANSWER_BYTES_FREE: usize = 64 << 10;
 
-/// Longest silence in the middle of a body, milliseconds.
+/// Idle timeout while receiving a body.
 pub(super) const IDLE_MS: u64 = 30_000;
 
-/// Most memory that a body may become once parsed: this many times its bytes, and a part for small bodies.
-/// Vectors and texts take one to four times their bytes; only bodies of tiny values come near.
+/// Memory limit for a parsed body: a multiple of its size plus a base for small bodies. Vectors and text expand one to four
+/// times; only bodies of tiny values approach the limit.
 const PARSED_TIMES_MAX: u64 = 8;
 const PARSED_BYTES_BASE: u64 = 64 << 20;
 
-/// A whole body, decoded, and the memory it was paid with.
+/// A complete, decompressed body and its memory permits.
 #[derive(Debug)]
 pub(super) struct Payload {
     bytes: Bytes,
     permits: Vec<Permit>,
 }
 
-/// The memory that a request was paid with, its body's and that of what was parsed: hold it until the request
-/// is done.
+/// The memory reserved for a request's body and its parsed form. Hold it until the request completes.
 #[derive(Debug)]
 #[must_use = "the memory is given back when this is dropped"]
 pub(super) struct Paid {
     _permits: Vec<Permit>,
 }
 
-/// An answer and the memory it takes until it is sent.
+/// A response body that holds a memory permit until it is sent.
 struct PaidAnswer {
     bytes: Vec<u8>,
     _permit: Permit,
@@ -61,7 +60,7 @@ impl AsRef<[u8]> for PaidAnswer {
     }
 }
 
-/// Counts a large answer for as long as its caller takes to fetch it. Errors: `Unavailable` where too many are on their way.
+/// Charges a large response to the memory budget until it is sent. Errors: `Unavailable` if the budget is exhausted.
 pub(super) fn paid_answer(state: &AppState, bytes: Vec<u8>) -> Result<Bytes> {
     if bytes.len() <= ANSWER_BYTES_FREE {
         return Ok(bytes.into());
@@ -78,8 +77,8 @@ impl FromRequest<AppState> for Payload {
 
     /// Reads the body.
     ///
-    /// Errors: 413 over the limit, as sent or decoded; 415 for an unknown `Content-Encoding`; 400 for broken
-    /// gzip or a body that breaks off; 408 for one that stalls; 503 where there is no memory for it.
+    /// Errors: 413 over the limit, before or after decompression; 415 for an unknown `Content-Encoding`; 400 for invalid gzip or
+    /// a truncated body; 408 for a stalled one; 503 if the memory budget is exhausted.
     async fn from_request(
         request: Request,
         state: &AppState,
@@ -101,8 +100,7 @@ impl FromRequest<AppState> for Payload {
 impl Payload {
     /// Runs `parse` over the body: on the compute pool if it is large.
     ///
-    /// What it allocates is counted by the meter. Cancel safe: a parse that has begun goes on and pays until its
-    /// end.
+    /// Allocations are charged to the meter. Cancel safe: once started, a parse runs to completion and keeps its permits.
     pub(super) async fn parse<T: Send + 'static>(
         self,
         state: &AppState,
@@ -187,7 +185,7 @@ async fn receive(
     }
 }
 
-/// Bytes that come in, and the permit for all the room they have.
+/// A receive buffer and the permit for its capacity.
 #[derive(Debug, Default)]
 struct Buffer {
     bytes: Vec<u8>,
@@ -195,17 +193,17 @@ struct Buffer {
 }
 
 impl Buffer {
-    /// Makes room for `bytes` at least: twice what there was, within `limit`.
+    /// Doubles the capacity, up to `limit` and to at least `bytes`.
     async fn grow(&mut self, state: &AppState, bytes: u64, limit: u64) -> Result<()> {
         let twice = (self.bytes.capacity() as u64).saturating_mul(2);
         let room = twice.max(GROW_BYTES_MIN).min(limit).max(bytes);
         self.make_room(state, room).await
     }
 
-    /// Old and new room both exist while the bytes move, and are paid for.
+    /// Reallocates. The old and new buffers coexist during the copy, so both hold permits.
     async fn make_room(&mut self, state: &AppState, room: u64) -> Result<()> {
         let permit = state.budget.reserve(room).await?;
-        // Both limits are far below the largest usize.
+        // Both limits are far below `usize::MAX`.
         let more = (room as usize).saturating_sub(self.bytes.len());
         self.bytes.reserve_exact(more);
         self.permits = vec![permit];
@@ -220,13 +218,13 @@ impl Buffer {
     }
 }
 
-/// Decodes in steps, each paid for before it is made: a small body that grows without end meets the limit
-/// or the end of the budget, not the end of the memory.
+/// Decompresses in steps, reserving memory before each, so a decompression bomb hits the limit or the budget before it can
+/// exhaust memory.
 async fn gunzip(state: &AppState, sent: Payload, limit: u64) -> Result<Payload> {
     let mut decoder = MultiGzDecoder::new(Cursor::new(sent.bytes));
     let mut decoded = Buffer::default();
     loop {
-        // One byte more than allowed tells a body over the limit from one that just meets it.
+        // One extra byte distinguishes a body over the limit from one exactly at it.
         let wanted = decoded.bytes.len() as u64 + 1;
         decoded.grow(state, wanted, limit + 1).await?;
         let free = decoded.bytes.capacity() - decoded.bytes.len();

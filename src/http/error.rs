@@ -1,4 +1,4 @@
-//! Errors as answers: the one place where a kind becomes a status code.
+//! Error responses: the only place that maps error kinds to status codes.
 
 use std::sync::Arc;
 
@@ -13,10 +13,9 @@ use crate::error::{Error, ErrorKind, NOT_SUPPORTED};
 const SHOULD_RETRY: HeaderName = HeaderName::from_static("x-should-retry");
 const RETRY_AFTER_MS: HeaderName = HeaderName::from_static("retry-after-ms");
 
-/// An error on its way out, with the status it will have.
+/// An error and its HTTP status.
 ///
-/// It travels as an extension of the response, because only the outermost layer knows the request id that
-/// belongs into the body.
+/// Carried as a response extension, because only the outermost layer knows the request id for the body.
 #[derive(Debug, Clone)]
 pub(super) struct Problem {
     status: StatusCode,
@@ -24,7 +23,7 @@ pub(super) struct Problem {
 }
 
 impl Problem {
-    /// An error with a status that no kind has: those of the protocol itself.
+    /// Creates an error with an explicit status, for protocol errors that no kind maps to.
     pub(super) fn new(status: StatusCode, error: Error) -> Self {
         Self {
             status,
@@ -40,7 +39,7 @@ impl Problem {
         &self.error
     }
 
-    /// The body every error has.
+    /// The standard error body.
     pub(super) fn body(&self, request_id: &str) -> Value {
         let details = self.error.details().iter();
         let details: Map<String, Value> = details
@@ -55,7 +54,7 @@ impl Problem {
         })
     }
 
-    /// The whole answer. `headers`: those already decided, such as `Allow`.
+    /// Builds the response, keeping existing `headers` such as `Allow`.
     pub(super) fn render(&self, request_id: &str, headers: HeaderMap) -> Response {
         let mut response = (self.status, Json(self.body(request_id))).into_response();
         for (name, value) in &headers {
@@ -101,7 +100,7 @@ impl IntoResponse for Problem {
     }
 }
 
-/// The one table.
+/// Maps an error kind to its status code.
 pub(super) fn status(kind: ErrorKind) -> StatusCode {
     match kind {
         ErrorKind::Malformed => StatusCode::UNPROCESSABLE_ENTITY,
@@ -119,8 +118,7 @@ pub(super) fn status(kind: ErrorKind) -> StatusCode {
     }
 }
 
-/// Whether the same request may succeed later. Said only where clients would guess wrong: they retry 409,
-/// and everything from 500.
+/// Whether a retry may succeed. False only where clients would guess wrong: they retry 409 and all 5xx.
 fn may_help(kind: ErrorKind, status: StatusCode) -> bool {
     !matches!(kind, ErrorKind::Conflict | ErrorKind::Corrupted)
         && status != StatusCode::NOT_IMPLEMENTED

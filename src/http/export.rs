@@ -1,4 +1,4 @@
-//! The export of older clients: pages of documents by columns, all of one state.
+//! The legacy export endpoint: columnar pages of documents, all as of one seq.
 
 use axum::Json;
 use axum::extract::State;
@@ -14,9 +14,9 @@ use super::extract::{Namespace, Started};
 use crate::error::{Error, Result};
 use crate::runtime::Meter;
 
-/// Documents on a page.
+/// Documents per page.
 const PAGE_ROWS: usize = 1_000;
-/// Memory of the query itself, bytes.
+/// Memory limit for parsing the generated query.
 const QUERY_BYTES_MAX: u64 = 1 << 20;
 
 /// `GET /v1/namespaces/{ns}`, and `GET /v1/vectors/{ns}` for the pages that follow.
@@ -45,7 +45,7 @@ pub(super) async fn export(
     Ok(Json(columns(&bytes)?).into_response())
 }
 
-/// Turns the rows of an answer into columns.
+/// Transposes the rows of a query response into columns.
 fn columns(answer: &[u8]) -> Result<Value> {
     let mut answer: Value = serde_json::from_slice(answer)
         .map_err(|error| Error::internal("an answer is no JSON").with_source(error))?;

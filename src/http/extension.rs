@@ -17,7 +17,7 @@ use crate::namespace::{Ended, Flushed};
 use crate::runtime::clock::within_ms;
 use crate::types::NamespaceName;
 
-/// How long a request to merge waits for it, at most and where it does not say, milliseconds.
+/// Default and maximum time that a compaction request waits for completion.
 const COMPACT_WAIT_MS_MAX: u64 = 30_000;
 
 /// `POST /v1/namespaces/{ns}/flush`: moves the tail into segments and waits for it.
@@ -39,10 +39,10 @@ pub(super) async fn flush(
     Ok(Json(reply).into_response())
 }
 
-/// What an operation is told by its address.
+/// The parameters of a query string.
 pub(super) type Parameters = Result<Query<Vec<(String, String)>>, QueryRejection>;
 
-/// `POST /v1/namespaces/{ns}/compact`: merges segments and waits for it, for a while.
+/// `POST /v1/namespaces/{ns}/compact`: starts a compaction and waits up to `wait_ms` for it.
 pub(super) async fn compact(
     State(state): State<AppState>,
     Namespace(name): Namespace,
@@ -57,7 +57,7 @@ pub(super) async fn compact(
     }
     let operation = state.engine.begin_compaction(&name, if_needed).await?;
     let ended = match wait_ms {
-        // Not even where it takes no time.
+        // Return 202 even if the compaction finishes instantly.
         0 => None,
         wait_ms => within_ms(wait_ms, operation.ended()).await,
     };
@@ -68,7 +68,7 @@ pub(super) async fn compact(
     Ok(Json(outcome_of(&ended)?).into_response())
 }
 
-/// `GET /v1/namespaces/{ns}/operations/{token}`: how far an operation is that was answered with 202.
+/// `GET /v1/namespaces/{ns}/operations/{token}`: the status of an operation that returned 202.
 pub(super) async fn operation(
     State(state): State<AppState>,
     path: Result<Path<(String, String)>, PathRejection>,
@@ -98,7 +98,7 @@ fn outcome_of(ended: &Ended) -> Result<Value, Error> {
     }
 }
 
-/// `POST /v1/namespaces/{ns}/undelete`: brings back what was dropped last under the name.
+/// `POST /v1/namespaces/{ns}/undelete`: restores the most recently dropped namespace with this name.
 pub(super) async fn undelete(
     State(state): State<AppState>,
     Namespace(name): Namespace,
@@ -107,7 +107,7 @@ pub(super) async fn undelete(
     Ok(Json(json!({"status": "OK"})).into_response())
 }
 
-/// `GET /v1/namespaces/{ns}/config/compaction`: when segments are merged.
+/// `GET /v1/namespaces/{ns}/config/compaction`: the compaction settings.
 pub(super) async fn compaction(
     State(state): State<AppState>,
     Namespace(name): Namespace,
@@ -116,7 +116,7 @@ pub(super) async fn compaction(
     Ok(Json(compaction_view(&stats.compaction)).into_response())
 }
 
-/// `PUT /v1/namespaces/{ns}/config/compaction`: answers with the whole of it.
+/// `PUT /v1/namespaces/{ns}/config/compaction`: updates the settings and returns them in full.
 pub(super) async fn update_compaction(
     State(state): State<AppState>,
     Namespace(name): Namespace,
@@ -129,7 +129,7 @@ pub(super) async fn update_compaction(
     compaction(State(state), Namespace(name)).await
 }
 
-/// `GET /v1/namespaces/{ns}/stats`: what the namespace is made of.
+/// `GET /v1/namespaces/{ns}/stats`: storage statistics.
 pub(super) async fn stats(
     State(state): State<AppState>,
     Namespace(name): Namespace,
@@ -138,7 +138,7 @@ pub(super) async fn stats(
     Ok(Json(stats_view(&stats)).into_response())
 }
 
-/// The one parameter that an address may have, which is true or false; false where it has none.
+/// Parses a route's only query parameter, a boolean that defaults to false.
 pub(super) fn flag(parameters: Parameters, known: &str) -> Result<bool, Error> {
     let mut is_set = false;
     for (name, value) in known_only(parameters, &[known])? {
@@ -147,7 +147,7 @@ pub(super) fn flag(parameters: Parameters, known: &str) -> Result<bool, Error> {
     Ok(is_set)
 }
 
-/// The parameters of an address. Errors: `InvalidRequest` for one that is not known.
+/// Returns the query parameters. Errors: `InvalidRequest` for an unknown one.
 pub(super) fn known_only(
     parameters: Parameters,
     known: &[&str],

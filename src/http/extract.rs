@@ -1,4 +1,4 @@
-//! What a request says about itself: who sends it, which namespace it means, since when it runs.
+//! Authentication middleware and request extractors: caller, namespace, start time.
 
 use std::sync::{Arc, OnceLock};
 
@@ -24,7 +24,7 @@ const IDEMPOTENCY_KEY: &str = "idempotency-key";
 /// Longest `Idempotency-Key`, bytes.
 const IDEMPOTENCY_KEY_BYTES_MAX: usize = 255;
 
-/// Lets only holders of a key through, unknown paths included: a stranger learns nothing of the routes.
+/// Requires a valid key, even for unknown paths, so that unauthenticated clients cannot probe for routes.
 pub(super) async fn authenticate(
     State(state): State<AppState>,
     mut request: Request,
@@ -52,23 +52,23 @@ fn bearer(headers: &HeaderMap) -> Option<&str> {
     scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
 }
 
-/// Who sends a request, told outwards once it is known: answers are logged also where the handler was cut off.
+/// The caller's name, shared with the outer layer so that it is logged even if the handler is cancelled.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Caller(Arc<OnceLock<String>>);
 
 impl Caller {
     fn tell(&self, principal: &Principal) {
-        // Authenticated once; were it twice, the first holds.
+        // A request is authenticated once; a second call would be ignored.
         let _ = self.0.set(principal.name.clone());
     }
 
-    /// The name of the caller's key, never the key; empty where none was sent or it was not valid.
+    /// The name of the caller's key, never the key itself; empty if the key was missing or invalid.
     pub(super) fn name(&self) -> &str {
         self.0.get().map_or("", String::as_str)
     }
 }
 
-/// The name of the key that a request was sent with; none on an open server.
+/// The name of the request's API key; `None` on an open server.
 #[derive(Debug, Clone)]
 pub(super) struct Author(pub(super) Option<Arc<str>>);
 
@@ -85,12 +85,12 @@ impl FromRequestParts<AppState> for Author {
     }
 }
 
-/// When a request arrived, by this node's monotonic clock, milliseconds.
+/// A request's arrival time on the monotonic clock, in milliseconds.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Started(pub(super) u64);
 
 impl Started {
-    /// Milliseconds since then.
+    /// Milliseconds since arrival.
     pub(super) fn elapsed_ms(self, state: &AppState) -> u64 {
         state.clock.monotonic_ms().saturating_sub(self.0)
     }

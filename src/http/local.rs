@@ -12,7 +12,7 @@ use tower::ServiceExt;
 
 use crate::error::{Error, Result};
 
-/// Sends a request, and gives the status and the body of its answer. Errors: `InvalidRequest` for an address that is none.
+/// Sends a request and returns the response's status and body. Errors: `InvalidRequest` for an invalid URI.
 pub async fn call<S>(
     router: &Router,
     method: &str,

@@ -1,8 +1,7 @@
 //! The HTTP edge: routes to handlers, bodies to typed requests, errors to status codes.
 //!
-//! Owns: the route table, request ids, authentication of requests, body limits, the foreign API's words.
-//! Must not know: the store, the log, segments; a handler calls the engine once. Read [`router`] first,
-//! then `v2.rs`; errors become answers in `error.rs` and nowhere else.
+//! Owns: the route table, request ids, authentication, body limits, turbopuffer's vocabulary. Must not know: the store, the log,
+//! segments; a handler calls the engine once. Read [`router`] first, then `v2.rs`; errors become responses only in `error.rs`.
 
 mod body;
 mod bulk;
@@ -38,28 +37,28 @@ use crate::types::{Clock, Entropy};
 pub use axum::Router;
 pub use serve::serve;
 
-/// What handlers need.
+/// State shared by all handlers.
 #[derive(Debug)]
 pub struct App {
     /// The engine.
     pub engine: Engine,
     /// Valid keys.
     pub keyring: Arc<Keyring>,
-    /// Numbers of this node.
+    /// The node's metrics.
     pub metrics: Arc<Metrics>,
-    /// Memory for request bodies, sent and decoded.
+    /// Memory budget for request bodies, raw and decoded.
     pub budget: MemoryBudget,
-    /// Where large bodies are decoded and parsed.
+    /// The pool that decompresses and parses large bodies.
     pub compute: Arc<ComputePool>,
-    /// Limits and times of the edge.
+    /// HTTP limits and timeouts.
     pub settings: Arc<ServerSettings>,
-    /// Time.
+    /// The clock for timing requests.
     pub clock: Arc<dyn Clock>,
-    /// Request ids.
+    /// Randomness for request ids.
     pub entropy: Arc<dyn Entropy>,
 }
 
-/// As handlers share it: one count to raise for each of the several clones that a request takes.
+/// A single `Arc`, so each of a request's several clones costs one reference count increment.
 type AppState = Arc<App>;
 
 pub(super) const LIVEZ: &str = "/livez";
@@ -89,7 +88,7 @@ pub(super) const EXPORT_PAGES: &str = "/v1/vectors/{ns}";
 pub(super) const BULK: &str = "/v1/namespaces/{ns}/bulk";
 pub(super) const UNDELETE: &str = "/v1/namespaces/{ns}/undelete";
 
-/// Every pattern that is served.
+/// All implemented route patterns.
 pub(super) const SERVED: [&str; 26] = [
     LIVEZ,
     READY,
@@ -119,16 +118,16 @@ pub(super) const SERVED: [&str; 26] = [
     EXPORT_PAGES,
 ];
 
-/// The API's description as it is checked in: `docs/openapi.json`.
+/// The OpenAPI document as checked in at `docs/openapi.json`.
 pub fn openapi_text() -> String {
     format!("{:#}\n", openapi::document())
 }
 
-/// Smallest answer that is compressed: a smaller one fits a network packet as it is.
+/// Minimum response size for compression; smaller ones already fit in a packet.
 const COMPRESSED_BYTES_MIN: u64 = 1_024;
 
-/// Builds the router: the route table, and around it, from the inside out, authentication, observation
-/// (request id, time limit, panics, errors, logs, metrics) and compression of answers.
+/// Builds the router. Layers, from the inside out: authentication, observation (request id, timeout, panics, errors, logs,
+/// metrics) and response compression.
 pub fn router(app: App) -> Router {
     let state = Arc::new(app);
     let mut routes = Router::new()
@@ -159,10 +158,10 @@ pub fn router(app: App) -> Router {
         )
         .route(STATS, get(extension::stats))
         .route(BULK, post(bulk::load))
-        // What else these paths are for comes later.
+        // Other methods on these paths are not implemented yet.
         .route(EXPORT, get(export::export).fallback(unserved::answer))
         .route(EXPORT_PAGES, get(export::export).fallback(unserved::answer));
-    // One layer of all: each layer of a router is a box more that every request clones.
+    // Combine the layers: each router layer adds a box that every request clones.
     let around = ServiceBuilder::new()
         .layer(
             CompressionLayer::new()

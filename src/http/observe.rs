@@ -1,4 +1,4 @@
-//! Around every request: its id, its time limit, panics, the body of errors, one log line, metrics, its span.
+//! Per-request middleware: request id, timeout, panic recovery, error bodies, logging, metrics and tracing.
 
 use std::panic::AssertUnwindSafe;
 
@@ -19,13 +19,13 @@ use crate::types::{Entropy, limits};
 
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 
-/// Longest request id taken over from a caller, bytes.
+/// Maximum length of a client-supplied request id.
 const REQUEST_ID_BYTES_MAX: usize = 128;
 
-/// The label of requests that met no route.
+/// The label for requests that match no route.
 const NO_ROUTE: &str = "none";
 
-/// Wraps a request. Cancel safe as the handler is; the count of requests in flight is given back.
+/// Wraps a request. Cancel safe if the handler is; the in-flight gauge is always decremented.
 pub(super) async fn observe(
     State(state): State<AppState>,
     mut request: Request,
@@ -38,7 +38,7 @@ pub(super) async fn observe(
     request.extensions_mut().insert(facts.caller.clone());
     let _inflight = Inflight::new(&state.metrics);
     let limit_ms = match facts.route {
-        // A load takes as long as its body; a body that stalls is given up for itself.
+        // A bulk load lasts as long as its body, which has its own idle timeout.
         BULK => u64::MAX,
         _ => state.settings.request_timeout_ms,
     };
@@ -53,7 +53,7 @@ pub(super) async fn observe(
     response
 }
 
-/// What a request's log line and metrics say of it.
+/// Request attributes for logs and metrics.
 struct Facts {
     request_id: String,
     method: Method,
@@ -81,7 +81,7 @@ impl Facts {
         }
     }
 
-    /// Whether the request may have changed something when it is cut off.
+    /// Whether a cancelled request may have taken effect.
     fn changes(&self) -> bool {
         let post_or_delete = self.method == Method::POST || self.method == Method::DELETE;
         post_or_delete && matches!(self.route, NAMESPACE | SCHEMA)
@@ -97,7 +97,7 @@ impl Facts {
             .with_retry_after_ms(1_000)
     }
 
-    /// Gives errors their body and every answer its id.
+    /// Renders the error body, if any, and sets the request id header.
     fn finish(&self, metrics: &Metrics, mut response: Response) -> Response {
         if let Some(problem) = response.extensions_mut().remove::<Problem>() {
             self.log_problem(&problem);
@@ -172,7 +172,7 @@ impl Facts {
     }
 }
 
-/// Counts a request while it runs, also one whose caller goes away.
+/// Guard that counts a request as in flight until it completes or is cancelled.
 struct Inflight<'a>(&'a Metrics);
 
 impl<'a> Inflight<'a> {
@@ -198,7 +198,7 @@ fn route_label(matched: Option<&MatchedPath>) -> &'static str {
         .unwrap_or(NO_ROUTE)
 }
 
-/// The namespace as the path spells it, for logs; empty where the route has none.
+/// The raw namespace segment of the path, for logs; empty if the route has none.
 fn namespace_of(route: &str, path: &str) -> String {
     if !route.contains("{ns}") {
         return String::new();
@@ -219,7 +219,7 @@ fn request_id(headers: &HeaderMap, entropy: &dyn Entropy) -> String {
         .map_or_else(|| format!("{:032x}", entropy.next_u128()), str::to_owned)
 }
 
-/// The text of a panic goes to the log, not to the caller: it may name what is none of theirs.
+/// Converts a panic to an error. Its message may be sensitive, so it is logged but not returned.
 fn panicked(panic: &(dyn std::any::Any + Send)) -> Error {
     let text = panic
         .downcast_ref::<&'static str>()

@@ -1,4 +1,4 @@
-//! What probes and scrapers ask of the process.
+//! Liveness, readiness, health and metrics endpoints.
 
 use axum::Json;
 use axum::extract::State;
@@ -11,7 +11,7 @@ use super::error::Problem;
 use crate::error::Error;
 use crate::telemetry::metrics::usage;
 
-/// 200 while the process answers at all.
+/// 200 as long as the process responds.
 pub(super) async fn live() -> Response {
     Json(json!({"status": "OK"})).into_response()
 }
@@ -24,12 +24,11 @@ pub(super) async fn ready(State(state): State<AppState>) -> Response {
     Problem::from(Error::unavailable("the node is not ready to serve")).into_response()
 }
 
-/// Diagnostics; 503 where the store does not answer as it should, or takes no writes. `degraded` also where a namespace
-/// cannot be read.
+/// Diagnostics; 503 if the store is failing or rejects writes. Also reports `degraded` if a namespace is unreadable.
 pub(super) async fn health(State(state): State<AppState>) -> Response {
     let health = state.engine.health().await;
     let (status, word) = match (health.store_ok, &health.store_write_error) {
-        // The others are served, and no restart would help.
+        // Other namespaces are still served, and a restart would not help.
         (true, None) if !health.unreadable_namespaces.is_empty() => (StatusCode::OK, "degraded"),
         (true, None) => (StatusCode::OK, "OK"),
         _ => (StatusCode::SERVICE_UNAVAILABLE, "degraded"),

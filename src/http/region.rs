@@ -1,9 +1,9 @@
-//! Addresses with a region: clients that are told `http://HOST:3000/{region}` ask for `/gcp-us-central1/v2/...`.
+//! Region prefixes: clients configured with `http://HOST:3000/{region}` request `/gcp-us-central1/v2/...`.
 
 use axum::http::Request;
 use axum::http::uri::{PathAndQuery, Uri};
 
-/// Takes a first segment away that stands before `/v1/` or `/v2/` and is neither.
+/// Strips a region segment that precedes `/v1/` or `/v2/`.
 pub(super) fn without_region<B>(mut request: Request<B>) -> Request<B> {
     let whole = request.uri().path_and_query();
     let rest = whole.and_then(|whole| behind_region(whole.as_str()));

@@ -1,4 +1,4 @@
-//! The listener: accepts connections, serves each as a task, and lets them end.
+//! The listener: accepts connections, serves each in a task and drains them on shutdown.
 
 use std::io;
 
@@ -20,10 +20,10 @@ use crate::runtime::EventLoops;
 use crate::runtime::clock::sleep_ms;
 use crate::runtime::in_place::InPlace;
 
-/// How long no connection is accepted after there were no descriptors or memory for one, milliseconds.
+/// Backoff after `accept` runs out of file descriptors or memory.
 const EXHAUSTED_MS: u64 = 1_000;
 
-/// Streams of HTTP/2: a connection may have a hundred at a time, so that all workers of the runtime that serves share them.
+/// Executor for HTTP/2 streams. A connection may carry a hundred at once, so they are spread over all the runtime's workers.
 #[derive(Debug, Clone)]
 struct Streams(Handle);
 
@@ -33,15 +33,15 @@ where
     F::Output: Send + 'static,
 {
     fn execute(&self, stream: F) {
-        // Its connection owns it: it ends when that does.
+        // The stream ends with its connection.
         self.0.spawn(stream);
     }
 }
 
-/// Serves `router` over HTTP/1 and HTTP/2 until `stop`, connections on `loops`; then accepts no more, and returns once all open
-/// requests have their answers.
+/// Serves `router` over HTTP/1 and HTTP/2, running connections on `loops`. After `stop`, stops accepting and waits for in-flight
+/// requests.
 ///
-/// Cut off, it ends all connections at once.
+/// Cancelling it closes all connections immediately.
 pub async fn serve(
     listener: TcpListener,
     router: Router,
@@ -59,7 +59,7 @@ pub async fn serve(
             () = &mut stop => break,
         };
         while connections.try_join_next().is_some() {}
-        // Taken off the event loop that accepts: it goes to another.
+        // Deregister the socket from this event loop to move it to another.
         let Ok(stream) = stream.into_std() else {
             continue;
         };
@@ -82,12 +82,12 @@ pub async fn serve(
     graceful.shutdown().await;
 }
 
-/// The next connection. Cancel safe: one that is not returned was not accepted.
+/// Accepts the next connection. Cancel safe: no accepted connection is lost.
 async fn accept(listener: &TcpListener) -> TcpStream {
     loop {
         match listener.accept().await {
             Ok((stream, _)) => {
-                // An answer goes out whole: nothing is to wait for more. Where it fails, the peer is gone.
+                // Responses are written whole, so Nagle's algorithm only adds delay. A failure means the peer is gone.
                 let _ = stream.set_nodelay(true);
                 return stream;
             }
@@ -101,7 +101,7 @@ async fn accept(listener: &TcpListener) -> TcpStream {
     }
 }
 
-/// Whether a connection went away before it was accepted.
+/// Whether the peer disconnected before the connection was accepted.
 fn is_of_the_peer(error: &io::Error) -> bool {
     matches!(
         error.kind(),
@@ -163,11 +163,11 @@ mod tests {
         tokio::join!(server, client);
     }
 
-    /// A thread that answers one client leaves the others to their own.
+    /// A thread busy with one client does not block other clients.
     #[tokio::test]
     async fn requests_of_two_clients_are_answered_at_the_same_time() {
         let together = Arc::new(Barrier::new(2));
-        // Both are answered once both are being answered, by threads that do nothing else meanwhile.
+        // The barrier opens only if both handlers run at once, each blocking its thread.
         let handler = move || async move { together.wait().is_leader().to_string() };
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address");

@@ -1,4 +1,4 @@
-//! Paths of the API that this version does not serve, and paths that nobody serves.
+//! Handlers for unimplemented and unknown paths.
 
 use axum::extract::{MatchedPath, Request};
 use axum::http::StatusCode;
@@ -6,7 +6,7 @@ use axum::http::StatusCode;
 use super::error::Problem;
 use crate::error::{Error, ErrorKind};
 
-/// Paths of the compatible API and of Elacsym's own that a later version serves.
+/// Paths reserved for a later version, from turbopuffer's API and Elacsym's own.
 pub(super) const PATHS: [&str; 33] = [
     "/v1/namespaces/{ns}/query",
     "/v1/namespaces/{ns}/vectors",
@@ -49,14 +49,14 @@ pub(super) async fn answer(path: MatchedPath, request: Request) -> Problem {
     Error::not_supported(&feature).into()
 }
 
-/// 404 for a path that is no route.
+/// 404 for an unknown path.
 pub(super) async fn no_such_route(request: Request) -> Problem {
     let path: String = request.uri().path().chars().take(200).collect();
     let message = format!("no such route: {} {path}", request.method());
     Error::new(ErrorKind::NotFound, "no_such_route", message).into()
 }
 
-/// 405 for a route that has other methods.
+/// 405 for a method that the route does not support.
 pub(super) async fn wrong_method(path: MatchedPath, request: Request) -> Problem {
     let message = format!("{} has no method {}", path.as_str(), request.method());
     let error = Error::new(ErrorKind::InvalidRequest, "method_not_allowed", message);

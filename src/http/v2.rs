@@ -69,7 +69,7 @@ pub(super) async fn query(
     Ok(json_bytes(paid_answer(&state, bytes)?))
 }
 
-/// `POST /v2/namespaces/{ns}/explain_query`: a query's body, and how it would be answered.
+/// `POST /v2/namespaces/{ns}/explain_query`: returns the plan for a query.
 pub(super) async fn explain(
     State(state): State<AppState>,
     Namespace(name): Namespace,
@@ -90,7 +90,7 @@ pub(super) async fn recall(
     Namespace(name): Namespace,
     sent: Payload,
 ) -> Answer {
-    // Which vectors are searched for need not be told again: half of the bits are enough.
+    // The seed only samples query vectors, so 64 bits suffice.
     let seed = state.entropy.next_u128() as u64;
     let parse = move |bytes: &[u8], meter: &Meter| parse_recall(bytes, seed, meter);
     let (asked, _paid) = sent.parse(&state, parse).await?;
@@ -98,7 +98,7 @@ pub(super) async fn recall(
     Ok(json_bytes(encode_recall(&answers)?))
 }
 
-/// `DELETE /v2/namespaces/{ns}`, with `?purge=true` for good.
+/// `DELETE /v2/namespaces/{ns}`; `?purge=true` deletes permanently.
 pub(super) async fn delete(
     State(state): State<AppState>,
     Namespace(name): Namespace,
@@ -166,7 +166,7 @@ async fn metadata(
     Ok(Json(metadata_view(&description, version)).into_response())
 }
 
-/// `PATCH /v1/namespaces/{ns}/metadata`: answers with the whole of it.
+/// `PATCH /v1/namespaces/{ns}/metadata`: updates the metadata and returns it in full.
 pub(super) async fn update_metadata(
     State(state): State<AppState>,
     Namespace(name): Namespace,
@@ -180,7 +180,7 @@ pub(super) async fn update_metadata(
     Ok(Json(metadata_view(&description, MetadataVersion::V2)).into_response())
 }
 
-/// `GET /v1/namespaces/{ns}/hint_cache_warm`: has a namespace brought into the cache, and tells how far that is.
+/// `GET /v1/namespaces/{ns}/hint_cache_warm`: starts warming the cache and reports progress.
 pub(super) async fn warm(State(state): State<AppState>, Namespace(name): Namespace) -> Answer {
     let warmth = state.engine.warm(&name).await?;
     let (ready, total) = (warmth.bytes_ready, warmth.bytes_total);
@@ -195,7 +195,7 @@ pub(super) async fn warm(State(state): State<AppState>, Namespace(name): Namespa
     Ok((StatusCode::ACCEPTED, Json(body)).into_response())
 }
 
-/// `GET /v1/namespaces/{ns}/_debug/purge_cache`: has a namespace leave the cache, as benchmarks of cold queries do.
+/// `GET /v1/namespaces/{ns}/_debug/purge_cache`: evicts a namespace from the cache, for cold-query benchmarks.
 pub(super) async fn purge_cache(
     State(state): State<AppState>,
     Namespace(name): Namespace,

@@ -21,10 +21,10 @@ use crate::error::{Error, Result};
 use crate::rows::raw;
 use crate::types::{AttributeType, ScalarType};
 
-/// Rows whose columns are encoded together.
+/// Rows per row group.
 const GROUP_ROWS: usize = 50_000;
 
-/// Parquet file that is being written.
+/// Writer for a Parquet file.
 pub(super) struct ParquetFile {
     out: Option<Box<dyn Write + Send>>,
     writer: Option<ArrowWriter<Box<dyn Write + Send>>>,
@@ -32,7 +32,7 @@ pub(super) struct ParquetFile {
 }
 
 impl ParquetFile {
-    /// Errors: `InvalidRequest` for an attribute that has no place in a column.
+    /// Errors: `InvalidRequest` for an attribute type with no Parquet equivalent.
     pub(super) fn new(out: Box<dyn Write + Send>, schema: &Map<String, Value>) -> Result<Self> {
         let mut columns = Vec::with_capacity(schema.len());
         for (name, options) in schema {
@@ -76,7 +76,7 @@ impl ParquetFile {
 
     pub(super) fn finish(mut self) -> Result<()> {
         if self.out.is_some() {
-            // No rows: the columns alone.
+            // No rows: write only the schema.
             self.write(&[])?;
         }
         match self.writer {

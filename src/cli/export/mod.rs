@@ -1,4 +1,4 @@
-//! `elacsym export`: all documents of a namespace, as they are at one position of its log.
+//! `elacsym export`: writes all documents of a namespace as of a single seq.
 
 mod columns;
 
@@ -16,7 +16,7 @@ use crate::files::table::cell_text;
 use crate::types::NamespaceName;
 use columns::ParquetFile;
 
-/// Documents asked for at once.
+/// Documents per request.
 const PAGE_ROWS: u64 = 1_000;
 
 #[derive(Debug, Args)]
@@ -24,20 +24,20 @@ pub(super) struct ExportArgs {
     #[command(flatten)]
     target: TargetArgs,
     namespace: String,
-    /// File to write, beside it FILE.schema.json with the types, which `import` reads; default: standard output
+    /// Output file; the schema goes to FILE.schema.json, which `import` reads [default: standard output]
     #[arg(long, short, value_name = "FILE")]
     output: Option<PathBuf>,
-    /// ndjson, csv or parquet; default: as the file's name says, else ndjson
+    /// ndjson, csv or parquet [default: from the file extension, otherwise ndjson]
     #[arg(long)]
     format: Option<String>,
-    /// Only documents that match, such as "year >= 1900"
+    /// Export only documents that match a filter, such as "year >= 1900"
     #[arg(long, short)]
     filter: Option<String>,
 }
 
 type Out = Box<dyn Write + Send>;
 
-/// Form of the file that is written.
+/// Writer for the chosen output format.
 enum Sheet {
     Lines(Out),
     Table {
@@ -47,7 +47,7 @@ enum Sheet {
     Parquet(Box<ParquetFile>),
 }
 
-/// Writes a namespace to a file. Errors: what the server says; `Unavailable` where the file cannot be written.
+/// Writes a namespace to a file. Errors: the server's error; `Unavailable` if the file cannot be written.
 pub(super) fn export(args: &ExportArgs) -> Result<()> {
     let name = NamespaceName::parse(&args.namespace)?;
     let n_rows = with_client(&args.target, async |client| all(client, &name, args).await)?;

@@ -1,4 +1,4 @@
-//! `elacsym top`: the metrics of a server on a terminal, live.
+//! `elacsym top`: live server metrics in a terminal.
 //!
 //! Owns: the polling and the terminal. Must not know: the engine; it reads `/metrics` as any scraper does. Read `screen.rs` first.
 
@@ -21,22 +21,22 @@ use crate::store;
 use crate::types::Clock;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// Longest page of metrics that is read; a server's has about 100 KB.
+/// Size limit for a scrape; a typical one is about 100 KB.
 const PAGE_BYTES_MAX: usize = 16 << 20;
 
 #[derive(Debug, Args)]
 pub(super) struct TopArgs {
     #[command(flatten)]
     server: ServerArgs,
-    /// Seconds between two updates
+    /// Seconds between updates
     #[arg(long, short = 'd', value_name = "SECONDS", default_value_t = 2, value_parser = clap::value_parser!(u64).range(1..=3_600))]
     interval: u64,
-    /// Stop after so many updates [default: at Ctrl-C]
+    /// Stop after N updates [default: run until Ctrl-C]
     #[arg(long, short = 'n', value_name = "N")]
     count: Option<u64>,
 }
 
-/// Shows a server until interrupted. Errors: `Unavailable` where it does not answer at first; later outages are shown.
+/// Displays metrics until interrupted. Errors: `Unavailable` if the first scrape fails; later failures are shown on screen.
 pub(super) fn top(args: &TopArgs) -> Result<()> {
     store::open::provide_tls();
     let client = reqwest::Client::builder().timeout(TIMEOUT).build();
@@ -62,7 +62,7 @@ pub(super) fn top(args: &TopArgs) -> Result<()> {
                 }
                 Err(error) => lines.push(error.chain()),
             }
-            // The reader of a pipe has gone.
+            // The pipe was closed.
             if draw(&lines).is_err() {
                 break;
             }
@@ -97,7 +97,7 @@ async fn fetch(client: &reqwest::Client, url: &str) -> Result<Scrape> {
     }
 }
 
-/// Repaints a terminal, cut to its size, or appends to a pipe.
+/// Repaints the terminal, clipped to its size, or appends to a pipe.
 fn draw(lines: &[String]) -> io::Result<()> {
     let mut terminal = Term::buffered_stdout();
     let (mut rows, mut columns) = (usize::MAX, usize::MAX);

@@ -30,14 +30,14 @@ impl Scrape {
         Self(samples.collect())
     }
 
-    /// The increase a second of every series. A counter that fell has begun anew.
+    /// The per-second rate of every series. A decrease is treated as a counter reset.
     pub(super) fn rates_since(&self, earlier: &Self, seconds: f64) -> Self {
         let started = |scrape: &Self| scrape.sum("process_start_time_seconds", &[]);
         let is_same_process = started(self) == started(earlier);
         let rates = self.0.iter().map(|(series, now)| {
             let before = match earlier.0.get(series) {
                 Some(before) if is_same_process && before <= now => *before,
-                // A namespace that joins the busiest brings its past along.
+                // A namespace newly among the busiest appears with its accumulated count.
                 None if series.1.contains_key("namespace") => *now,
                 _ => 0.0,
             };

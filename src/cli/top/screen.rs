@@ -4,7 +4,7 @@ use indicatif::{HumanBytes, HumanCount};
 
 use super::scrape::Scrape;
 
-/// Lays out a scrape and the rates since the one before it.
+/// Renders a scrape and the rates since the previous one.
 pub(super) fn render(now: &Scrape, rates: &Scrape) -> Vec<String> {
     [latencies(rates), server(now, rates), namespaces(now, rates)].join(&String::new())
 }

@@ -1,4 +1,4 @@
-//! Spellings of numbers, dates and truths in cells.
+//! Parsers for numbers, dates and booleans in cells.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use chrono::NaiveDate;
 
 use crate::types::document::RawValue;
 
-/// How numbers are written in a table.
+/// The number format of a table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) enum Style {
     /// `1234.5`, `1,234.5`.
@@ -19,7 +19,7 @@ pub(super) enum Style {
 impl Style {
     pub(super) const BOTH: [Self; 2] = [Self::Point, Self::Comma];
 
-    /// The sign before the fraction, and that between groups of three digits.
+    /// The decimal separator and the thousands separator.
     fn signs(self) -> (char, char) {
         match self {
             Self::Point => ('.', ','),
@@ -28,11 +28,10 @@ impl Style {
     }
 }
 
-/// Spaces between thousands: ISO's, and those of French and Swiss programs.
+/// Other thousands separators: ISO, French and Swiss.
 const SPACES: [char; 4] = ['\u{a0}', '\u{202f}', ' ', '\''];
 
-/// Reads a number: an integer where it is written as one. `None` for anything else, and for what is written like no number
-/// but a code: `007`, `+49170`.
+/// Parses an integer or float. `None` for anything else, including codes such as `007` and `+49170`.
 pub(super) fn number(text: &str, style: Style) -> Option<RawValue> {
     let (sign, digits) = match text.strip_prefix(['-', '\u{2212}']) {
         Some(digits) => ("-", digits),
@@ -72,7 +71,7 @@ pub(super) fn number(text: &str, style: Style) -> Option<RawValue> {
     value.is_finite().then_some(RawValue::Float(value))
 }
 
-/// Takes the signs between groups of three digits away. `None` where they stand elsewhere.
+/// Strips thousands separators. `None` if they are misplaced.
 fn ungrouped(whole: &str, group: char) -> Option<String> {
     if !whole.contains(group) {
         return Some(whole.to_owned());
@@ -83,7 +82,7 @@ fn ungrouped(whole: &str, group: char) -> Option<String> {
     is_grouped.then(|| whole.replace(group, ""))
 }
 
-/// Words for true and false that go together, as spreadsheets of several languages write them.
+/// Pairs of localized boolean literals that spreadsheets write.
 const TRUTHS: [(&str, &str); 10] = [
     ("true", "false"),
     ("yes", "no"),
@@ -97,7 +96,7 @@ const TRUTHS: [(&str, &str); 10] = [
     ("waar", "onwaar"),
 ];
 
-/// Reads true or false, with the place of its pair of words.
+/// Parses a boolean using the literals at index `pair`.
 pub(super) fn truth(text: &str, pair: usize) -> Option<bool> {
     let (yes, no) = TRUTHS.get(pair)?;
     let text = text.to_lowercase();
@@ -106,7 +105,7 @@ pub(super) fn truth(text: &str, pair: usize) -> Option<bool> {
         .or_else(|| (text == *no).then_some(false))
 }
 
-/// How many pairs of words there are.
+/// The number of literal pairs.
 pub(super) fn truths() -> usize {
     TRUTHS.len()
 }
@@ -122,7 +121,7 @@ pub(super) enum DateOrder {
     MonthDayYear,
 }
 
-/// Reads a date, with a time of day or without, into ISO 8601.
+/// Converts a date with an optional time to ISO 8601.
 pub(super) fn date(text: &str, order: DateOrder) -> Option<RawValue> {
     if let Some(named) = date_with_name(text) {
         return Some(named);
@@ -150,7 +149,7 @@ pub(super) fn date(text: &str, order: DateOrder) -> Option<RawValue> {
         None => date.to_string(),
         Some(time) => format!("{date}T{}", whole_time(time)?),
     };
-    // The rest of the time is checked where all dates are.
+    // The common datetime parser validates the rest of the time.
     Some(RawValue::String(Arc::from(iso)))
 }
 
@@ -189,7 +188,7 @@ fn date_with_name(text: &str) -> Option<RawValue> {
     is_whole.then(|| RawValue::String(Arc::from(date.to_string())))
 }
 
-/// A time with two digits for the hour, and seconds: spreadsheets write `9:05` and `9:05 PM`.
+/// Normalizes a time such as `9:05` or `9:05 PM` to a two-digit hour on the 24-hour clock.
 fn whole_time(time: &str) -> Option<String> {
     let upper = time.to_ascii_uppercase();
     let (clock, half) = match (upper.strip_suffix("AM"), upper.strip_suffix("PM")) {
@@ -208,16 +207,16 @@ fn whole_time(time: &str) -> Option<String> {
     (hour < 24 && minutes).then(|| format!("{hour:02}:{rest}"))
 }
 
-/// Text as it was meant: spreadsheets are kept from computing one that begins like a formula by a quote before it.
+/// Strips the leading quote that stops spreadsheets from evaluating text as a formula.
 pub(super) fn text(cell: &str) -> &str {
     match cell.strip_prefix('\'') {
-        // A quote alone is an empty text, where an empty cell is none.
+        // A lone quote is an empty string, whereas an empty cell is null.
         Some(rest) if rest.is_empty() || begins_like_formula(rest) => rest,
         _ => cell,
     }
 }
 
-/// Whether a spreadsheet would compute a text, or take the quote before it away.
+/// Whether a spreadsheet would evaluate the text or strip its leading quote.
 pub(super) fn begins_like_formula(text: &str) -> bool {
     text.starts_with(['=', '+', '-', '@', '\t', '\r', '\''])
 }

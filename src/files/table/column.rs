@@ -1,4 +1,4 @@
-//! The type of each column, told by all its cells in the first piece.
+//! Column type inference from the cells of the first piece.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,31 +16,31 @@ pub(super) struct Column {
     /// Name of the attribute.
     pub(super) name: Arc<str>,
     pub(super) is_id: bool,
-    /// Whether it has no name and nothing in it.
+    /// Whether the column is unnamed and blank.
     pub(super) is_empty: bool,
     pub(super) kind: Kind,
 }
 
-/// How the cells of a column are read.
+/// The cell type of a column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
     Text,
     Int,
     Float,
-    /// The place of the pair of words.
+    /// Booleans, with the index of their literal pair.
     Bool(usize),
     Date(DateOrder),
     /// Lists, as JSON.
     List,
 }
 
-/// Words for a missing value, where all others of the column have another type than text; in any case of letters.
+/// Case-insensitive markers for a missing value in a non-text column.
 const MISSING: [&str; 13] = [
     "na", "n/a", "#n/a", "nan", "null", "none", "nat", "-", "#div/0!", "#value!", "#ref!",
     "#name?", "#num!",
 ];
 
-/// Signs that stand beside amounts.
+/// Currency and unit symbols.
 const UNITS: [char; 5] = ['$', '€', '£', '¥', '%'];
 
 /// Whether a cell has no value.
@@ -50,7 +50,7 @@ fn is_missing(cell: &str) -> bool {
 }
 
 impl Kind {
-    /// Reads a cell; `None` where it does not fit.
+    /// Parses a cell; `None` on a type mismatch.
     pub(super) fn read(self, cell: &str, style: Style) -> Option<RawValue> {
         if self == Self::Text {
             return Some(match cell.is_empty() {
@@ -80,7 +80,7 @@ impl Kind {
         }
     }
 
-    /// The type of the attribute; `None` where the values tell it.
+    /// The attribute type; `None` if it is inferred from the values.
     pub(super) fn attribute(self) -> Option<AttributeType> {
         let scalar = match self {
             Self::Text => ScalarType::String,
@@ -105,7 +105,7 @@ impl Kind {
     }
 }
 
-/// Reads a list of numbers or of texts.
+/// Parses a list of numbers or strings, or a sparse vector.
 fn list(text: &str) -> Option<RawValue> {
     if text.starts_with('{') {
         // A sparse vector.
@@ -129,8 +129,7 @@ fn list(text: &str) -> Option<RawValue> {
     Some(RawValue::Array(texts.collect()))
 }
 
-/// Finds out the type of each column, and how the table writes numbers. Errors: `InvalidRequest` where numbers can be read in
-/// two ways.
+/// Infers the column types and the number format. Errors: `InvalidRequest` if the number format is ambiguous.
 pub(super) fn settle(
     names: &[Heading],
     rows: &[Row],
@@ -155,13 +154,13 @@ pub(super) fn settle(
         };
         let kind = match known {
             Some(kind) => kind,
-            // One row with a word in it, such as a sum at the end, makes no text of the others: it is refused.
+            // Reject a stray row, such as a trailing total, rather than turn all ids into strings.
             None if is_id && mostly_integers(cells, style) => Kind::Int,
             None => found_kind(&name, cells, style, told, notes),
         };
         columns.push(Column {
             is_empty: name.is_empty(),
-            // An id is a number or a text.
+            // An id is an integer or a string.
             kind: match is_id && kind != Kind::Int {
                 true => Kind::Text,
                 false => kind,
@@ -173,7 +172,7 @@ pub(super) fn settle(
     Ok((columns, style))
 }
 
-/// How cells of an attribute are read whose type is known; `None` where they must tell.
+/// The cell type for an attribute of known type; `None` to infer it.
 fn known_kind<'a, I: Iterator<Item = &'a str>>(
     kind: AttributeType,
     cells: impl Fn() -> I,
@@ -208,7 +207,7 @@ fn found_kind<'a, I: Iterator<Item = &'a str>>(
         return Kind::Text;
     }
     let all = |kind: Kind| said().all(|cell| kind.read(cell, style).is_some());
-    // `12.0` says that there are fractions.
+    // `12.0` makes it a float column.
     let is_integer =
         |cell: &str| matches!(cell::number(cell.trim(), style), Some(RawValue::Int(_)));
     if said().all(is_integer) {
@@ -267,8 +266,8 @@ fn mostly_integers<'a, I: Iterator<Item = &'a str>>(cells: impl Fn() -> I, style
     2 * said().filter(is_integer).count() > said().count()
 }
 
-/// The pair of words for true and false that all cells are of. But for `true` and `false`, both must be there: `NO` alone is
-/// a country as well.
+/// Finds the literal pair that matches all cells. Except for `true` and `false`, both literals must occur: `NO` alone could be a
+/// country code.
 fn truth_of<'a, I: Iterator<Item = &'a str>>(cells: &impl Fn() -> I) -> Option<usize> {
     (0..cell::truths()).find(|pair| {
         let (mut n_true, mut n_false) = (0, 0);
@@ -287,7 +286,7 @@ fn truth_of<'a, I: Iterator<Item = &'a str>>(cells: &impl Fn() -> I) -> Option<u
     })
 }
 
-/// The order of all dates of a column; `None` where one is none, or where they may be read in two ways.
+/// The date order of a column; `None` if a cell is not a date or the order is ambiguous.
 fn date_of<'a, I: Iterator<Item = &'a str>>(
     cells: &impl Fn() -> I,
     told: &Told,
@@ -314,7 +313,7 @@ fn date_of<'a, I: Iterator<Item = &'a str>>(
     }
 }
 
-/// How the table writes numbers: as columns show whose numbers can be read in one way only.
+/// Infers the number format from the unambiguous columns.
 fn style(names: &[Heading], rows: &[Row], separator: u8, told: &Told) -> Result<Style> {
     match told.decimal {
         Some(',') => return Ok(Style::Comma),
@@ -337,7 +336,7 @@ fn style(names: &[Heading], rows: &[Row], separator: u8, told: &Told) -> Result<
     }
     match doubtful {
         _ if has_commas => Ok(Style::Comma),
-        // Between commas, a point begins a fraction and a comma in quotes stands between thousands.
+        // Comma-separated files use a decimal point; semicolon-separated ones may use either.
         Some((cell, line)) if separator == b';' => Err(Error::invalid(format!(
             "line {line}: `{}` may be a number with a fraction or with thousands: tell the sign before fractions (`decimal`, \
              `.` or `,`)",
@@ -347,12 +346,12 @@ fn style(names: &[Heading], rows: &[Row], separator: u8, told: &Told) -> Result<
     }
 }
 
-/// Evidence of a column for how numbers are written.
+/// A column's evidence for the number format.
 enum Shown {
     Nothing,
     Point,
     Comma,
-    /// All its numbers can be read in both ways, this one with another value.
+    /// Both formats parse every cell, but disagree on the value of this one.
     Either((String, u64)),
 }
 

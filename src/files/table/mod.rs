@@ -1,7 +1,7 @@
-//! Tables as text (CSV, TSV), as spreadsheets and other programs save them.
+//! CSV and TSV, in the dialects that spreadsheets and other programs write.
 //!
-//! The first piece settles the layout: the separator, the row of names, what numbers and dates look like, and the type of
-//! each column. Read `sniff.rs` for the first two, `column.rs` for the types, `cell.rs` for the spellings.
+//! The first piece determines the layout: separator, header row, number and date formats, and column types. Read `sniff.rs` for
+//! the first two, `column.rs` for the types, `cell.rs` for the formats.
 
 mod cell;
 mod column;
@@ -19,7 +19,7 @@ use crate::types::AttributeType;
 use crate::types::document::{AttributeSpec, Document, RawValue, SchemaSpec};
 use column::Column;
 
-/// Writes text into a cell, so that it comes back as it is and no spreadsheet takes it for a formula.
+/// Escapes text so that it round-trips and spreadsheets do not evaluate it as a formula.
 pub fn cell_text(text: &str) -> Cow<'_, str> {
     match text.is_empty() || cell::begins_like_formula(text) {
         true => Cow::Owned(format!("'{text}")),
@@ -27,41 +27,41 @@ pub fn cell_text(text: &str) -> Cow<'_, str> {
     }
 }
 
-/// Reads a number as programs write it, with a point before the fraction; `None` for codes such as `007`.
+/// Parses a number with a decimal point; `None` for codes such as `007`.
 pub(super) fn number(text: &str) -> Option<RawValue> {
     cell::number(text, cell::Style::Point)
 }
 
-/// Facts about a table that are told beforehand; the rest is found out.
+/// Options for reading a table. Anything unspecified is inferred.
 #[derive(Debug, Clone, Default)]
 pub struct Told {
-    /// Names of columns, and which holds the ids.
+    /// Column renames and the id column.
     pub names: Names,
-    /// Types of attributes that have one already, by their names in the namespace.
+    /// Known types, by attribute name.
     pub types: BTreeMap<String, AttributeType>,
-    /// Whether ids are text; `None` where the namespace has none yet.
+    /// Whether ids are strings; `None` if the namespace has no ids yet.
     pub text_ids: Option<bool>,
-    /// Whether rows are numbered from 1 for want of ids.
+    /// Whether to number rows from 1 if there is no id column.
     pub numbered: bool,
-    /// The sign before the fraction of a number.
+    /// The decimal separator.
     pub decimal: Option<char>,
     /// Whether dates such as 3/4/2024 begin with the day.
     pub day_first: Option<bool>,
 }
 
-/// Reader of a table. It is given UTF-8.
+/// Incremental table reader. Expects UTF-8.
 #[derive(Debug)]
 pub struct Table {
     told: Told,
     waiting: Waiting,
     layout: Option<Layout>,
-    /// Lines before what waits.
+    /// Lines consumed so far.
     lines: u64,
     rows: u64,
     notes: Vec<String>,
 }
 
-/// Name of a column in the namespace, and whether it holds the ids; `None` for one without a name and anything in it.
+/// A column's attribute name and whether it is the id column; `None` if it is unnamed and blank.
 type Heading = Option<(Arc<str>, bool)>;
 
 #[derive(Debug)]
@@ -69,12 +69,12 @@ struct Layout {
     separator: u8,
     columns: Vec<Column>,
     style: cell::Style,
-    /// Whether a space follows each separator: it is no part of the texts.
+    /// Whether each separator is followed by a padding space.
     is_spaced: bool,
 }
 
 impl Table {
-    /// Begins a table.
+    /// Creates a reader.
     pub fn new(told: Told) -> Self {
         Self {
             told,
@@ -86,17 +86,17 @@ impl Table {
         }
     }
 
-    /// Takes more text.
+    /// Appends input.
     pub fn push(&mut self, text: &[u8]) {
         self.waiting.text.extend_from_slice(text);
     }
 
-    /// Findings that change what is stored, in sentences.
+    /// Human-readable notes on inferences that affect the stored data.
     pub fn notes(&self) -> &[String] {
         &self.notes
     }
 
-    /// Types of the columns; known once there was a piece.
+    /// The column types. Available after the first piece.
     pub fn schema(&self) -> SchemaSpec {
         let mut schema = SchemaSpec::default();
         let columns = self.layout.iter().flat_map(|layout| &layout.columns);
@@ -109,9 +109,9 @@ impl Table {
         schema
     }
 
-    /// The next piece, and its text. `is_over`: nothing comes any more.
+    /// Returns the next piece and its source text; `is_over` marks the end of input.
     ///
-    /// Errors: `InvalidRequest` where the layout cannot be told; the message says what settles it.
+    /// Errors: `InvalidRequest` if the layout cannot be inferred; the message names the option to set.
     pub fn piece(&mut self, is_over: bool) -> Result<Option<(Piece, Vec<u8>)>> {
         let mut known = self.layout.as_ref().map(|layout| layout.separator);
         let cut = self.waiting.cut(is_over, |text, is_rest| {
@@ -135,7 +135,7 @@ impl Table {
         Ok(Some((piece, text)))
     }
 
-    /// Finds out the layout from the first rows, and takes away those up to the names.
+    /// Infers the layout, and removes the header and the rows above it.
     fn settle(&mut self, separator: u8, rows: &mut Vec<Row>) -> Result<Layout> {
         let Some(header_at) = sniff::header(rows) else {
             return Err(Error::invalid(
@@ -197,7 +197,7 @@ impl Table {
         Ok(names)
     }
 
-    /// The name of the attribute that differs from a column's in the case of letters alone, if there is one.
+    /// Resolves a column name to an existing attribute, ignoring case if the match is unique.
     fn as_known(&self, name: Arc<str>) -> Arc<str> {
         let types = &self.told.types;
         if types.contains_key(&*name) {
@@ -273,14 +273,14 @@ fn document(layout: &Layout, row: &Row, number: u64) -> std::result::Result<Docu
 #[derive(Debug, Clone)]
 struct Row {
     record: ByteRecord,
-    /// The line on which it begins in the file, from 1.
+    /// The row's first line in the file, 1-based.
     line: u64,
 }
 
 impl Row {
     /// The text of a cell; empty beyond the last one.
     fn cell(&self, at: usize) -> &str {
-        // Cut from text that is UTF-8.
+        // The input is valid UTF-8.
         let bytes = self.record.get(at).unwrap_or_default();
         std::str::from_utf8(bytes).unwrap_or_default()
     }
@@ -298,7 +298,7 @@ fn rows_of(text: &[u8], separator: u8, lines_before: u64) -> Vec<Row> {
         .from_reader(text);
     let mut rows = Vec::new();
     let mut record = ByteRecord::new();
-    // Reading from memory into bytes, rows of any width, fails in no way.
+    // Reading flexible byte records from memory cannot fail.
     while reader.read_byte_record(&mut record).unwrap_or(false) {
         let line = record.position().map_or(1, csv::Position::line);
         rows.push(Row {

@@ -1,16 +1,16 @@
-//! The separator and the row of names, told by the first rows.
+//! Detects the separator and the header row.
 
 use std::collections::BTreeMap;
 
 use super::{Row, rows_of};
 
 const SEPARATORS: [u8; 4] = [b',', b';', b'\t', b'|'];
-/// Bytes that are looked at for the separator.
+/// Bytes sampled to detect the separator.
 const SAMPLE_BYTES: usize = 64 << 10;
-/// Rows that are looked at for the names.
+/// Rows sampled to detect the header.
 const SAMPLE_ROWS: usize = 50;
 
-/// The byte between the cells: the one that cuts most rows into the same number of them.
+/// Picks the separator that splits the most rows into the same number of cells.
 pub(super) fn separator(text: &[u8]) -> u8 {
     if let Some(told) = told_separator(text) {
         return told;
@@ -19,17 +19,17 @@ pub(super) fn separator(text: &[u8]) -> u8 {
     let best = SEPARATORS.into_iter().max_by_key(|separator| {
         let mut rows = rows_of(sample, *separator, 0);
         rows.retain(|row| !row.is_empty());
-        // The last one may be cut off.
+        // The last row may be truncated.
         rows.truncate(SAMPLE_ROWS.min(rows.len().saturating_sub(1)).max(1));
         let (width, n_rows) = usual_width(&rows);
-        // Of two that cut as well, the first.
+        // Ties go to the earlier separator.
         let place = SEPARATORS.iter().rev().position(|other| other == separator);
         (width > 1, n_rows, width, place)
     });
     best.unwrap_or(b',')
 }
 
-/// Separator that spreadsheets write on the first line for each other: `sep=;`.
+/// Parses the `sep=;` directive that spreadsheets write on the first line.
 fn told_separator(text: &[u8]) -> Option<u8> {
     match text.get(..5)? {
         [b's' | b'S', b'e' | b'E', b'p' | b'P', b'=', separator] => Some(*separator),
@@ -37,7 +37,7 @@ fn told_separator(text: &[u8]) -> Option<u8> {
     }
 }
 
-/// How many cells most rows have, and how many rows have so many.
+/// The most common row width and its frequency.
 fn usual_width(rows: &[Row]) -> (usize, usize) {
     let mut widths: BTreeMap<usize, usize> = BTreeMap::new();
     for row in rows {
@@ -47,8 +47,8 @@ fn usual_width(rows: &[Row]) -> (usize, usize) {
     most.unwrap_or((0, 0))
 }
 
-/// Row of the names: the first that is about as full as the rows are; titles and notes above a table fill one cell or
-/// two. `None` in an empty table.
+/// Finds the header: the first row about as full as a typical one, since titles and notes fill only a cell or two. `None` for an
+/// empty table.
 pub(super) fn header(rows: &[Row]) -> Option<usize> {
     let filled = |row: &Row| {
         let cells = row.record.iter();
@@ -58,7 +58,7 @@ pub(super) fn header(rows: &[Row]) -> Option<usize> {
     usual.truncate(SAMPLE_ROWS);
     usual.sort_unstable();
     let usual = *usual.get(usual.len() / 2)?;
-    // The names reach as far to the right as the cells do, titles stand on the left.
+    // The header spans the width of the data, whereas titles sit on the left.
     let width = |row: &Row| {
         (0..row.record.len())
             .rev()
@@ -75,7 +75,7 @@ pub(super) fn header(rows: &[Row]) -> Option<usize> {
     })
 }
 
-/// End of the last whole row of a text; 0 where none does. A line break within quotes ends none.
+/// End of the last complete row, or 0. A quoted line break does not end a row.
 pub(super) fn last_row_end(text: &[u8], separator: u8) -> usize {
     let (mut end, mut at) = (0, 0);
     let mut begins_cell = true;
@@ -95,7 +95,7 @@ pub(super) fn last_row_end(text: &[u8], separator: u8) -> usize {
     end
 }
 
-/// End of a cell in quotes that begins at `at`, behind its closing quote; two quotes are one in the text.
+/// Offset past the closing quote of the cell whose content starts at `at`. A doubled quote is an escape.
 fn quoted_end(text: &[u8], mut at: usize) -> Option<usize> {
     loop {
         at += text.get(at..)?.iter().position(|byte| *byte == b'"')? + 1;

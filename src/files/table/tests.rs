@@ -1,4 +1,4 @@
-//! Tables as people save them: the same documents as from a clean one, or a refusal that says what settles it.
+//! Messy tables yield the same documents as clean ones, or an error that names the fix.
 
 use serde_json::{Value, json};
 
@@ -92,7 +92,7 @@ fn table_gives_the_same_documents_however_it_is_saved() {
         format!("Teile;;;;;\r\nStand: heute;;;;;\r\n\r\n{german}"),
     ];
     for way in ways {
-        // A comma within a text without quotes would be a separator.
+        // An unquoted comma would be a separator.
         let found: Vec<Value> = rows(&way)
             .into_iter()
             .map(|mut row| {

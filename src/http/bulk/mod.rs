@@ -1,7 +1,7 @@
-//! Bulk loads: a body of any size and several formats, written piece by piece as it comes.
+//! Bulk loads: streams a body of any size into a namespace, piece by piece.
 //!
-//! While one piece is being written the next is read, and no more: a client that sends faster waits. What was committed
-//! stays, whatever happens to the rest. Read `source.rs` for the way from bytes to documents.
+//! Reading runs at most one piece ahead of writing, which applies backpressure to the client. Committed pieces survive a later
+//! failure. Read `source.rs` for the path from bytes to documents.
 
 mod source;
 mod spool;
@@ -36,15 +36,15 @@ use crate::types::{DistanceMetric, NamespaceSchema, WalSeq};
 use source::{Load, Source, Step};
 use wish::Wish;
 
-/// Bytes of the body that are decoded at a time.
+/// Body bytes decoded per step.
 const STEP_BYTES: usize = 1 << 20;
-/// Failures that the answer tells.
+/// Maximum failures listed in the response.
 const FAILURES_TOLD: usize = 100;
-/// Rows that are written at once, where several of a piece were refused: each refusal has them looked at again.
+/// Batch size for a piece with many rejected rows, since each rejection revalidates the batch.
 const CAREFUL_ROWS: usize = 256;
-/// Refusals after which a piece is written so.
+/// Rejections after which a piece switches to small batches.
 const CAREFUL_AFTER: usize = 8;
-/// Longest wait for memory to decode a piece, milliseconds.
+/// Maximum wait for memory to decode a piece.
 const PATIENCE_MS: u64 = 120_000;
 const AGAIN_MS: u64 = 200;
 /// Documents that a dry run shows.
@@ -94,14 +94,14 @@ pub(super) async fn load(
         return Ok(Json(loading.preview(&source, first)?).into_response());
     }
     let ended = loading.run(source, &mut frames).await;
-    // Pieces before a bad row or a broken body stay.
+    // Keep the pieces that precede an invalid row or a truncated body.
     let flushed = loading.writer.flush().await.map_err(Ended::from);
     loading.count_commits();
     let told = loading.told;
     match flushed.and(ended) {
         Ok(()) => Ok(Json(told.view(started.elapsed_ms(&state))).into_response()),
         Err(Ended::Problem(problem)) => Err(problem),
-        // What is there already is told with the cause.
+        // Report the committed progress with the error.
         Err(Ended::Error(error)) => Err(error
             .with_detail("rows_upserted", told.rows_upserted)
             .with_detail("commits", told.commits)
@@ -110,7 +110,7 @@ pub(super) async fn load(
     }
 }
 
-/// Why a load ended early.
+/// The failure that aborted a load.
 enum Ended {
     Error(Error),
     Problem(Problem),
@@ -131,11 +131,11 @@ impl From<Ended> for Problem {
     }
 }
 
-/// Counts and findings of a load, for the answer.
+/// A load's counters, failures and notes, for the response.
 #[derive(Debug, Default)]
 struct Told {
     rows_upserted: u64,
-    /// Rows of commits that an earlier load with the same key had made.
+    /// Rows already committed by an earlier load with the same idempotency key.
     rows_repeated: u64,
     rows_replaced: usize,
     rows_failed: u64,
@@ -168,7 +168,7 @@ impl Told {
     }
 }
 
-/// A load under way.
+/// A load in progress.
 struct Loading<'a> {
     state: &'a AppState,
     writer: BulkLoad,
@@ -177,7 +177,7 @@ struct Loading<'a> {
     schema: NamespaceSchema,
     began_at: WalSeq,
     key: Option<Vec<u8>>,
-    /// The name of the API key that it was sent with.
+    /// The name of the request's API key.
     author: Option<Arc<str>>,
     n_pieces: u64,
     told: Told,
@@ -214,7 +214,7 @@ impl Loading<'_> {
         Ok(())
     }
 
-    /// The schema and the metric that go with the first documents.
+    /// Builds the schema and metric to send with the first documents.
     fn declare(&self, source: &Source, first: &mut Piece) -> WriteBatch {
         let known = self.schema.attributes.iter();
         let known: BTreeMap<_, _> = known
@@ -231,7 +231,7 @@ impl Loading<'_> {
         }
     }
 
-    /// Shows the beginning of a load: the schema, and the first documents.
+    /// Builds the dry-run response: the schema and the first documents.
     fn preview(&self, source: &Source, first: Option<Load>) -> Result<Value> {
         let mut piece = first.map(|load| load.piece).unwrap_or_default();
         let declared = self.declare(source, &mut piece);
@@ -290,7 +290,7 @@ impl Loading<'_> {
                     n_refused += 1;
                     piece.documents.remove(row);
                     let line = piece.lines.remove(row);
-                    // The line says which row it is.
+                    // The line number already identifies the row.
                     let message = error.message();
                     let rest = message.strip_prefix(&format!("upsert row {row}"));
                     let error = rest.unwrap_or(message).trim_start_matches([':', ' ']);
@@ -304,7 +304,7 @@ impl Loading<'_> {
         Ok(())
     }
 
-    /// Notes a row that does not fit, or ends the load.
+    /// Records an invalid row, or aborts the load.
     fn refuse(&mut self, failure: Failure) -> Result<()> {
         if !self.wish.skips {
             let message = format!("line {}: {}", failure.line, failure.error);
@@ -317,7 +317,7 @@ impl Loading<'_> {
         Ok(())
     }
 
-    /// Hands the first `n_rows` documents to the writer; they stay in `documents` where it refuses them.
+    /// Submits the first `n_rows` documents to the writer. On failure they stay in `documents`.
     async fn submit(
         &mut self,
         documents: &mut Vec<Document>,
@@ -355,8 +355,8 @@ impl Loading<'_> {
     }
 }
 
-/// Key of a request for some rows of a piece. It names each of them: where an earlier load had refused others, this is another
-/// request.
+/// Derives the idempotency key for a batch. It covers every line number, so it differs if an earlier load rejected different
+/// rows.
 fn key_of(load: &[u8], piece: u64, lines: &[u64]) -> Vec<u8> {
     let numbers = [piece].into_iter().chain(lines.iter().copied());
     let numbers = numbers.flat_map(u64::to_le_bytes);
@@ -392,7 +392,7 @@ async fn next(
     }
 }
 
-/// Takes from the body what is decoded at a time.
+/// Feeds one step's worth of the body to the source.
 async fn feed(source: &mut Source, frames: &mut BodyDataStream) -> std::result::Result<(), Ended> {
     let mut n_bytes = 0;
     while n_bytes < STEP_BYTES {
@@ -416,7 +416,7 @@ async fn feed(source: &mut Source, frames: &mut BodyDataStream) -> std::result::
     Ok(())
 }
 
-/// Shows a document as JSON.
+/// Renders a document as JSON.
 fn shown(document: &Document) -> Value {
     let mut view = serde_json::Map::new();
     view.insert("id".to_owned(), value_of(&document.id));

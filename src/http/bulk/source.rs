@@ -1,4 +1,4 @@
-//! The body of a bulk load, from bytes as they were sent to documents.
+//! Decodes the body of a bulk load into documents.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io::Write;
@@ -25,12 +25,12 @@ use crate::runtime::{MemoryBudget, Meter, Permit};
 use crate::types::document::SchemaSpec;
 use crate::types::{AttributeType, IdKind, NamespaceSchema};
 
-/// Compressed bytes that are unpacked at a time: a thousand times as many may come out.
+/// Compressed bytes decoded per step; they can expand a thousandfold.
 const UNPACKED_AT_ONCE: usize = 4 << 10;
-/// Most memory that the documents of a piece may take, bytes.
+/// Memory limit for the documents of a piece.
 const PARSED_BYTES_MAX: u64 = 512 << 20;
 
-/// Memory of the documents of a table, in times of its text.
+/// Estimated ratio of a table's parsed size to its input size.
 const TABLE_TIMES: u64 = 3;
 
 /// Source of documents.
@@ -38,7 +38,7 @@ pub(super) struct Source {
     waiting: VecDeque<Bytes>,
     /// Whether the body has ended.
     has_ended: bool,
-    /// Whether all of it has reached the reader.
+    /// Whether the entire body has reached the reader.
     is_read: bool,
     packing: Packing,
     text: Text,
@@ -61,7 +61,7 @@ enum Packing {
 enum Reader {
     Json {
         splitter: Splitter,
-        /// Texts that there was no memory for.
+        /// Documents waiting for memory to be parsed.
         texts: Option<Texts>,
         names: Names,
     },
@@ -71,16 +71,16 @@ enum Reader {
     Spooled(Box<Spool>),
 }
 
-/// Documents, and the memory they are paid with.
+/// A parsed piece and its memory permits.
 pub(super) struct Load {
     pub(super) piece: Piece,
-    /// Digest of the text, where repeated loads are to be known.
+    /// Digest of the input, if the load has an idempotency key.
     pub(super) digest: u128,
     pub(super) bytes: usize,
     pub(super) _permits: Vec<Permit>,
 }
 
-/// Next step of a source.
+/// The outcome of a decoding step.
 pub(super) enum Step {
     Load(Load),
     /// More of the body is needed.
@@ -89,9 +89,9 @@ pub(super) enum Step {
 }
 
 impl Source {
-    /// Source for a body with these headers.
+    /// Creates a source for a body with these headers.
     ///
-    /// Errors: 415 for a format or an encoding that is not read.
+    /// Errors: 415 for an unsupported format or encoding.
     pub(super) fn new(
         headers: &HeaderMap,
         wish: &Wish,
@@ -151,9 +151,9 @@ impl Source {
         self.waiting.push_back(bytes);
     }
 
-    /// Asks for small pieces of Arrow and Parquet, which take less memory, or for large ones, which take fewer commits.
+    /// Chooses between small Arrow and Parquet pieces (less memory) and large ones (fewer commits).
     pub(super) fn prefer_small_pieces(&mut self, are_small: bool) {
-        // A load that is repeated must be cut in the same places.
+        // A retried load must have the same piece boundaries.
         self.has_small_pieces = are_small && !self.is_keyed;
     }
 
@@ -161,10 +161,9 @@ impl Source {
         self.has_ended = true;
     }
 
-    /// Takes the next step: work for a compute thread.
+    /// Runs the next decoding step. Call it on a compute thread.
     ///
-    /// Errors: `InvalidRequest` naming what cannot be read; `Unavailable` where there is no memory now: the same step can be
-    /// taken again.
+    /// Errors: `InvalidRequest` for invalid input; `Unavailable` if memory is short, in which case the step can be retried.
     pub(super) fn step(&mut self) -> Result<Step> {
         loop {
             if let Some(load) = self.load()? {
@@ -284,7 +283,7 @@ impl Source {
         }))
     }
 
-    /// Types that the file tells of attributes without one.
+    /// The attribute types derived from the file's columns.
     pub(super) fn schema(&self) -> SchemaSpec {
         match &self.reader {
             Reader::Json { .. } | Reader::Vectors(_) => SchemaSpec::default(),
@@ -345,7 +344,7 @@ enum Format {
     Columns,
 }
 
-/// The format, by the parameter or the content type.
+/// Determines the format from the `format` parameter or the content type.
 fn format_of(headers: &HeaderMap, wish: &Wish) -> std::result::Result<Format, Problem> {
     let value = headers.get(header::CONTENT_TYPE);
     let sent = value

@@ -19,29 +19,29 @@ use crate::types::document::SchemaSpec;
 
 /// Rows that are decoded at a time.
 const BATCH_ROWS: usize = 4_096;
-/// Rows of a small piece. A segment takes batches of half as many without copying them.
+/// Rows per small piece. A segment accepts batches half this size without copying.
 const SMALL_PIECE_ROWS: usize = 2_048;
 const PARQUET_MAGIC: &[u8] = b"PAR1";
 const ARROW_MAGIC: &[u8] = b"ARROW1";
 /// First byte of a message in an Arrow stream.
 const STREAM_MARKER: u8 = 0xff;
 
-/// File that has no name and goes with its owner.
+/// A body spooled to an anonymous temporary file, which is deleted on drop.
 pub(super) struct Spool {
     file: File,
-    /// Hash of the body, where the load has an idempotency key.
+    /// Hash of the body, if the load has an idempotency key.
     sum: Option<Sha256>,
     has_begun: bool,
     stream: Option<StreamDecoder>,
     digest: u128,
     columns: Columns,
     batches: Option<Box<dyn RecordBatchReader + Send>>,
-    /// Parts of the last batch that are no pieces yet, and the bytes of each.
+    /// Batch slices not yet converted to pieces, with their sizes in bytes.
     parts: VecDeque<(RecordBatch, usize)>,
 }
 
 impl Spool {
-    /// Errors: `Internal` where there is no room for temporary files.
+    /// Errors: `Internal` if the temporary file cannot be created.
     pub(super) fn new(columns: Columns, is_keyed: bool) -> Result<Self> {
         Ok(Self {
             file: tempfile::tempfile().map_err(no_room)?,
@@ -77,7 +77,7 @@ impl Spool {
         Ok(())
     }
 
-    /// Opens the file, which is whole now. Errors: `InvalidRequest` for another format, or a damaged one.
+    /// Opens the completed file for reading. Errors: `InvalidRequest` if it is corrupt or in another format.
     pub(super) fn open(&mut self) -> Result<()> {
         if let Some(stream) = &mut self.stream {
             return stream.finish().map_err(|error| damaged("Arrow", error));
@@ -108,7 +108,7 @@ impl Spool {
         Ok(())
     }
 
-    /// The next piece and its bytes in memory; `None` where more of the body is needed, and at its end.
+    /// Returns the next piece and its size in memory; `None` if more input is needed or none is left.
     pub(super) fn piece(&mut self, is_small: bool) -> Result<Option<(Piece, usize)>> {
         while self.parts.is_empty() {
             let Some(batch) = self.batches.as_mut().and_then(Iterator::next) else {
@@ -131,7 +131,7 @@ impl Spool {
         Ok(Some((self.columns.piece(&part)?, bytes)))
     }
 
-    /// Digest of the file, once it is whole.
+    /// Digest of the completed file.
     pub(super) fn digest(&self) -> u128 {
         self.digest
     }
@@ -141,9 +141,9 @@ impl Spool {
     }
 }
 
-/// Cuts a batch into parts of the size of a piece.
+/// Splits a batch into piece-sized slices.
 fn parts(batch: &RecordBatch) -> VecDeque<(RecordBatch, usize)> {
-    // Columns may lie in one buffer, which is the memory of each: their own bytes count.
+    // Columns may share a buffer, so count only each column's slice of it.
     let columns = batch.columns().iter();
     let sizes = columns.map(|column| column.to_data().get_slice_memory_size().unwrap_or(0));
     let row_bytes = (sizes.sum::<usize>() / batch.num_rows().max(1)).max(1);
@@ -158,7 +158,7 @@ fn parts(batch: &RecordBatch) -> VecDeque<(RecordBatch, usize)> {
 }
 
 fn no_room(error: std::io::Error) -> Error {
-    // Not one that passes: what came of the file is gone.
+    // Not retryable: the bytes received so far are lost.
     Error::internal("the file cannot be kept in the folder for temporary files").with_source(error)
 }
 

@@ -1,4 +1,4 @@
-//! Parameters of a bulk load: facts about the file, and what is to become of its rows.
+//! Query parameters of a bulk load.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use crate::runtime::Meter;
 use crate::types::DistanceMetric;
 use crate::types::document::SchemaSpec;
 
-/// The parameters.
+/// The accepted parameter names.
 const KNOWN: [&str; 12] = [
     "on_error",
     "id",
@@ -26,10 +26,10 @@ const KNOWN: [&str; 12] = [
     "format",
 ];
 
-/// Wishes of a client that loads a file.
+/// Options of a bulk load.
 #[derive(Debug, Default)]
 pub(super) struct Wish {
-    /// Whether rows that do not fit are passed over; else they end the load.
+    /// Whether to skip invalid rows instead of aborting.
     pub(super) skips: bool,
     pub(super) names: Names,
     pub(super) numbered: bool,
@@ -38,14 +38,14 @@ pub(super) struct Wish {
     pub(super) day_first: Option<bool>,
     pub(super) schema: SchemaSpec,
     pub(super) metric: Option<DistanceMetric>,
-    /// Whether only the first rows are read, and shown.
+    /// Whether to only preview the first rows.
     pub(super) is_dry: bool,
-    /// The format, where the content type does not say it.
+    /// The format; overrides the content type.
     pub(super) format: Option<String>,
 }
 
 impl Wish {
-    /// Reads the parameters. Errors: `InvalidRequest` naming the parameter and what it may be.
+    /// Parses the parameters. Errors: `InvalidRequest` naming the parameter and its valid values.
     pub(super) fn parse(parameters: Parameters, meter: &Meter) -> Result<Self> {
         let mut wish = Self::default();
         for (name, value) in known_only(parameters, &KNOWN)? {

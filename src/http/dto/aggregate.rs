@@ -1,4 +1,4 @@
-//! Numbers over rows: `aggregate_by` and `group_by`.
+//! Aggregations: `aggregate_by` and `group_by`.
 
 use std::collections::BTreeSet;
 
@@ -14,19 +14,18 @@ use crate::types::limits;
 const BY: &str = "aggregate_by";
 const GROUPS: &str = "group_by";
 
-/// Fields that ask for rows: the API tells them from numbers by shape.
+/// Fields that identify a row query: the API distinguishes it from an aggregation by shape.
 const OF_ROWS: [&str; 3] = ["rank_by", "include_attributes", "exclude_attributes"];
 
-/// Names of what is computed.
+/// Names of the aggregate functions.
 const FOLDS: [&str; 6] = ["Count", "Sum", "Avg", "Min", "Max", "ApproxPercentile"];
 
-/// Fields that make sense with rows only.
+/// Fields valid only in a row query.
 const WITH_ROWS: [&str; 1] = ["distance_metric"];
 
-/// Parses a query for numbers over rows.
+/// Parses an aggregation query.
 ///
-/// Errors: `Malformed` beside fields that ask for rows and for unknown functions, `InvalidRequest` for
-/// what makes no sense.
+/// Errors: `Malformed` for row-query fields and unknown functions, `InvalidRequest` for invalid values or combinations.
 pub(super) fn parse_aggregate(
     fields: &Map<String, Value>,
     by: &Value,

@@ -14,14 +14,14 @@ use crate::types::document::{Document, RawValue};
 /// The field whose entries are attributes of the document itself: `{"id": 1, "vector": [..], "attributes": {..}}`.
 const ATTRIBUTES: &str = "attributes";
 
-/// Whether a document was refused for want of memory, and not for what it says.
+/// Whether the error is due to memory rather than the document's content.
 fn is_of_memory(error: &Error) -> bool {
     matches!(error.kind(), ErrorKind::TooLarge | ErrorKind::Unavailable)
 }
 
-/// Parses the documents of a piece. One that is none is a failure of its own.
+/// Parses the documents of a piece, recording a failure for each invalid one.
 ///
-/// Errors: `TooLarge` and `Unavailable` where there is no memory for them.
+/// Errors: `TooLarge` or `Unavailable` if memory is short.
 pub(in crate::http) fn parse_texts(
     texts: &Texts,
     names: &Renamed,
@@ -36,7 +36,7 @@ pub(in crate::http) fn parse_texts(
             piece.lines.clone_from(&texts.lines);
         }
         Err(error) if is_of_memory(&error) => return Err(error),
-        // Each by itself: what is wrong with one is of no concern to the others.
+        // Parse one by one to isolate the invalid documents.
         _ => {
             for (place, line) in texts.places.iter().zip(&texts.lines) {
                 match parse_one(&texts.list[place.clone()], id, meter) {
@@ -80,8 +80,7 @@ fn rows_of<'a>(scope: &'a Scope<'a>, names: &'a Names, id: &'a str) -> Rows<'a> 
     Rows { scope, names, id }
 }
 
-/// Gives attributes the names they have in the namespace, and those within objects names such as `address.city`; the last
-/// name of that kind.
+/// Renames attributes and flattens nested objects to names such as `address.city`. Returns the last flattened name.
 fn flatten(
     document: &mut Document,
     names: &Renamed,

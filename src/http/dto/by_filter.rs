@@ -1,4 +1,4 @@
-//! Writes whose documents a filter names.
+//! Writes that select documents by filter.
 
 use serde_json::Value;
 

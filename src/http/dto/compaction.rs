@@ -1,4 +1,4 @@
-//! What is told of merges, and changed of when they come: the settings of a namespace, and what it is made of.
+//! Compaction settings and results, and namespace statistics.
 
 use serde_json::{Value, json};
 
@@ -10,7 +10,7 @@ use crate::namespace::{Compacted, Compaction};
 use crate::runtime::Meter;
 use crate::types::settings::{MergingChange, SettingsChange};
 
-/// The fields of an update of when segments are merged.
+/// The fields of a compaction settings update.
 pub(in crate::http) const FIELDS: [Field; 4] = [
     field(
         "enabled",
@@ -36,9 +36,9 @@ pub(in crate::http) const FIELDS: [Field; 4] = [
 
 const MAX_SEGMENTS: (u64, u64) = (2, 1_000);
 
-/// Parses an update: what it does not name stays, null is left to the servers again.
+/// Parses an update. Omitted fields are unchanged; null restores the server's default.
 ///
-/// Errors: `Malformed` for wrong shapes; `InvalidRequest` for fields that are not known and values out of range.
+/// Errors: `Malformed` for wrong shapes; `InvalidRequest` for unknown fields and values out of range.
 pub(in crate::http) fn parse_compaction(body: &[u8], meter: &Meter) -> Result<SettingsChange> {
     let mut merging = MergingChange::default();
     for (name, value) in parse_object(body, meter)? {
@@ -93,7 +93,7 @@ fn max_segments(most: u64) -> Result<u32> {
         })
 }
 
-/// A share in hundredths. Finer ones are refused: they would not come back as they were set.
+/// Converts a ratio to a whole percentage. Rejects finer values, which would not round-trip.
 fn percent(ratio: f64) -> Result<u32> {
     let percent = (ratio * 100.0).round();
     let is_whole = (ratio * 100.0 - percent).abs() < 1e-9;
@@ -106,9 +106,9 @@ fn percent(ratio: f64) -> Result<u32> {
     }
 }
 
-/// What came of merging segments.
+/// Renders the outcome of a compaction.
 pub(in crate::http) fn compacted_view(compacted: &Compacted) -> Value {
-    // What the server had merged by itself just before is what was asked for too.
+    // A background merge that just finished counts towards this request.
     let earlier = compacted.earlier.as_ref();
     let removed_before = earlier.map_or(0, |earlier| earlier.removed_rows);
     json!({
@@ -122,7 +122,7 @@ pub(in crate::http) fn compacted_view(compacted: &Compacted) -> Value {
     })
 }
 
-/// When segments of a namespace are merged, by its settings and the server's.
+/// Renders a namespace's effective compaction settings.
 pub(in crate::http) fn compaction_view(compaction: &Compaction) -> Value {
     let policy = compaction.policy;
     json!({
@@ -133,7 +133,7 @@ pub(in crate::http) fn compaction_view(compaction: &Compaction) -> Value {
     })
 }
 
-/// What a namespace is made of.
+/// Renders a namespace's storage statistics.
 pub(in crate::http) fn stats_view(stats: &Stats) -> Value {
     let segments = &stats.segments;
     let levels = segments.levels.iter().map(|(level, of)| {

@@ -1,4 +1,4 @@
-//! `compute_attributes`: values computed for each row of an answer.
+//! `compute_attributes`: values computed for each result row.
 
 use serde_json::{Map, Value};
 
@@ -14,13 +14,13 @@ use crate::types::limits;
 
 const AT: &str = "compute_attributes";
 const HIGHLIGHT: &str = "Highlight";
-/// Fragments of a text where the request does not say, and most of them.
+/// Default and maximum number of highlight fragments.
 const FRAGMENTS: u64 = 3;
 const FRAGMENTS_MAX: u64 = 1_024;
 
-/// Parses what is computed, in the order of names.
+/// Parses the computed attributes, sorted by name.
 ///
-/// Errors: `Malformed` for unknown forms, `InvalidRequest` for too many and for what makes no sense.
+/// Errors: `Malformed` for unknown forms, `InvalidRequest` for too many attributes or invalid values.
 pub(super) fn parse_compute(fields: &Map<String, Value>) -> Result<Vec<(String, Compute)>> {
     let computed = match given(fields, AT) {
         None => return Ok(Vec::new()),

@@ -1,4 +1,4 @@
-//! Conditions of writes, and the places in them that `{"$ref_new": attribute}` keeps for new values.
+//! Write conditions and their `{"$ref_new": attribute}` placeholders.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::types::filter::Filter;
 
 const REF_NEW: &str = "$ref_new";
 
-/// Operators whose operand is a list: one that the new document has not is an empty list for them.
+/// Operators that take a list. They treat an attribute missing from the new document as an empty list.
 const OF_LISTS: [&str; 4] = ["In", "NotIn", "ContainsAny", "NotContainsAny"];
 
 /// Parses a condition found under `root`. Errors: as `filter::parse_at`, and `Malformed` for a `$ref_new`
@@ -29,7 +29,7 @@ pub(super) fn parse_condition(root: &str, json: &Value) -> Result<Condition> {
         json: json.clone(),
         references,
     };
-    // Any text will do: this only looks at the shape.
+    // Dummy values suffice to validate the shape.
     template.fill(&|_, of_list| match of_list {
         true => Value::Array(Vec::new()),
         false => Value::String(String::new()),
@@ -37,7 +37,7 @@ pub(super) fn parse_condition(root: &str, json: &Value) -> Result<Condition> {
     Ok(Condition::Referring(Arc::new(template)))
 }
 
-/// A filter in its JSON form with references in it. Nesting is bounded by that of the body.
+/// A JSON filter with placeholders. The body's nesting limit bounds its depth.
 #[derive(Debug)]
 struct RefNew {
     root: String,
@@ -64,7 +64,7 @@ impl Template for RefNew {
     }
 }
 
-/// The attribute that a reference names; `None` for what is no reference.
+/// The referenced attribute; `None` if the object is not a reference.
 fn reference<'a>(root: &str, fields: &'a Map<String, Value>) -> Result<Option<&'a str>> {
     let Some(name) = fields.get(REF_NEW) else {
         return Ok(None);

@@ -1,21 +1,21 @@
-//! Escapes in the texts of a body, seen before it is parsed: how long such texts are, and halves of surrogate pairs.
+//! Pre-scans a body for escaped strings and lone surrogates.
 //!
-//! An emoji is written `\ud83d\ude00`. Programs that cut text by UTF-16 units leave one of the two, which stands for no
-//! character: it is read as U+FFFD, the replacement character.
+//! An emoji is written `\ud83d\ude00`. Truncating text by UTF-16 code units can leave a lone surrogate, which is read as U+FFFD,
+//! the replacement character.
 
-/// Escape that stands in for half of a pair: U+FFFD, spelled as no program spells it, so that ids can refuse it.
+/// The escape substituted for a lone surrogate: U+FFFD in unusual casing, so that the id parser can detect and reject it.
 const REPLACEMENT: &[u8] = br"\uFfFd";
 
-/// Findings about the escapes of a body.
+/// The result of the pre-scan.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Escapes {
-    /// Bytes of the longest text with an escape; 0 if there is none.
+    /// Byte length of the longest string that contains an escape, or 0.
     pub(super) longest_text: usize,
-    /// Whether there is half of a surrogate pair.
+    /// Whether the body contains a lone surrogate.
     pub(super) has_halves: bool,
 }
 
-/// Looks through a body. Without a backslash in it this costs next to nothing.
+/// Scans a body. Nearly free if it contains no backslash.
 pub(super) fn survey(body: &[u8]) -> Escapes {
     let mut found = Escapes::default();
     if !body.contains(&b'\\') {
@@ -31,7 +31,7 @@ pub(super) fn survey(body: &[u8]) -> Escapes {
                     let (len, is_half) = escape(&body[idx..]);
                     escaped = true;
                     found.has_halves |= is_half;
-                    // The backslash is taken already.
+                    // The backslash is already consumed.
                     rest.nth(len - 2);
                 }
                 b'"' => {
@@ -48,7 +48,7 @@ pub(super) fn survey(body: &[u8]) -> Escapes {
     found
 }
 
-/// Copies a body, each half of a surrogate pair replaced; every other byte stays where it is.
+/// Copies a body with lone surrogates replaced, preserving byte offsets.
 pub(super) fn replace_halves(body: &[u8]) -> Vec<u8> {
     let mut text = body.to_vec();
     let mut at = 0;
@@ -64,15 +64,15 @@ pub(super) fn replace_halves(body: &[u8]) -> Vec<u8> {
     text
 }
 
-/// Whether half of a surrogate pair was replaced in a JSON text.
+/// Whether a JSON string contains a replaced surrogate.
 pub(super) fn has_replaced(text: &str) -> bool {
     let mut parts = text.as_bytes().windows(REPLACEMENT.len());
     text.contains('\\') && parts.any(|part| part == REPLACEMENT)
 }
 
-/// Length of the escape that begins a text, 2 at least, and whether it is half of a surrogate pair.
+/// Length of the leading escape (at least 2), and whether it is a lone surrogate.
 fn escape(text: &[u8]) -> (usize, bool) {
-    // The second of four digits tells the first half, 8 to b, from the second one.
+    // The second hex digit distinguishes high surrogates (8 to b) from low ones.
     let surrogate = |at: usize| match text.get(at..at + 6)? {
         [b'\\', b'u', b'd' | b'D', digits @ ..] if digits.iter().all(u8::is_ascii_hexdigit) => {
             Some(digits[0].to_ascii_lowercase()).filter(|digit| !(b'0'..=b'7').contains(digit))

@@ -1,16 +1,16 @@
-//! The fields of bodies: what parsers know them by, and what the API's description tells of them.
+//! Request field definitions, shared by the parsers and the OpenAPI document.
 
 /// A field of a body.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::http) struct Field {
     pub(in crate::http) name: &'static str,
     pub(in crate::http) shape: Shape,
-    /// One line for people.
+    /// A one-line description.
     pub(in crate::http) about: &'static str,
     pub(in crate::http) required: bool,
 }
 
-/// What a value looks like.
+/// The JSON type of a value.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::http) enum Shape {
     /// Anything.
@@ -21,21 +21,21 @@ pub(in crate::http) enum Shape {
     Count,
     /// Any number.
     Number,
-    /// One of these words.
+    /// A string enumeration.
     Words(&'static [&'static str]),
     List(&'static Shape),
-    /// An object with names of the caller's choice.
+    /// An object with arbitrary keys.
     Map(&'static Shape),
-    /// One of these.
+    /// A union of shapes.
     Either(&'static [Shape]),
-    /// A component of the description, by its name.
+    /// A reference to an OpenAPI component.
     Named(&'static str),
 }
 
-/// A filter: arrays, or text.
+/// A filter in array or string syntax.
 pub(super) const FILTER: Shape = Shape::Either(&[Shape::Named("Filter"), Shape::Text]);
 
-/// A field that may be absent.
+/// An optional field.
 pub(in crate::http) const fn field(name: &'static str, shape: Shape, about: &'static str) -> Field {
     Field {
         name,
@@ -45,7 +45,7 @@ pub(in crate::http) const fn field(name: &'static str, shape: Shape, about: &'st
     }
 }
 
-/// A field that must be there.
+/// A required field.
 pub(in crate::http) const fn required(
     name: &'static str,
     shape: Shape,
@@ -57,7 +57,7 @@ pub(in crate::http) const fn required(
     }
 }
 
-/// Whether a name is one of the fields'.
+/// Whether `fields` includes `name`.
 pub(super) fn is_known(fields: &[Field], name: &str) -> bool {
     fields.iter().any(|field| field.name == name)
 }

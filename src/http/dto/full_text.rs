@@ -1,4 +1,4 @@
-//! `full_text_search`: how an attribute's text is searched.
+//! The `full_text_search` options of an attribute.
 
 use serde_json::{Map, Value, json};
 
@@ -21,9 +21,9 @@ const OPTIONS: [&str; 11] = [
     "index_prefixes",
 ];
 
-/// Parses what a request says of it: `None` where it says nothing, `Some(None)` where it ends.
+/// Parses the options: `None` if absent, `Some(None)` to disable full-text search.
 ///
-/// Errors: `Malformed` for wrong shapes, unknown options and words; `InvalidRequest` for a length out of range.
+/// Errors: `Malformed` for wrong shapes and unknown options or values; `InvalidRequest` for a length out of range.
 pub(super) fn parse_full_text(
     path: &str,
     value: Option<&Value>,
@@ -43,7 +43,7 @@ pub(super) fn parse_full_text(
         return Err(unknown_field(other, &OPTIONS));
     }
     let options = Options { at: &at, options };
-    // Words are found by their beginnings without an index of its own.
+    // Accepted and ignored: prefix search needs no separate index.
     options.flag("index_prefixes")?;
     let tokenizers = Tokenizer::ALL.map(|tokenizer| (tokenizer.name(), tokenizer));
     let languages = Language::ALL.map(|language| (language.name(), language));
@@ -61,7 +61,7 @@ pub(super) fn parse_full_text(
     })))
 }
 
-/// Reads an option of `at` that is one of some words; `None` where it is not given. Errors: `Malformed`.
+/// Parses an enumerated option; `None` if absent. Errors: `Malformed`.
 pub(super) fn word<T: Copy>(
     at: &str,
     options: &Map<String, Value>,
@@ -88,7 +88,7 @@ struct Options<'a> {
 }
 
 impl Options<'_> {
-    /// What is made of an option that is given.
+    /// Parses an option with `read`, if present.
     fn given<T>(&self, name: &str, read: impl Fn(&str, &Value) -> Result<T>) -> Result<Option<T>> {
         let value = given(self.options, name);
         let at = format!("{}.{name}", self.at);
@@ -119,7 +119,7 @@ impl Options<'_> {
     }
 }
 
-/// The options as the API shows them: all.
+/// Renders all options, including defaults.
 pub(super) fn full_text_view(text: &FullText) -> Value {
     let FullText {
         analysis,

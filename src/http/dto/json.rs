@@ -1,4 +1,4 @@
-//! JSON bodies and what is wrong with them: not JSON is 400, the wrong shape is 422 with the field's path.
+//! JSON body parsing and its errors: 400 for invalid JSON, 422 with the field's path for a wrong shape.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -14,31 +14,30 @@ use super::value::Name;
 use crate::error::{Error, ErrorKind, Result};
 use crate::runtime::Meter;
 
-/// Longest part of a caller's text repeated in a message, characters.
+/// Maximum characters of input quoted in a message.
 const QUOTED_CHARS_MAX: usize = 100;
 
-/// Windows programs write it before UTF-8.
+/// The UTF-8 byte order mark, which Windows programs write.
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
-/// Places of a list that grows from nothing.
+/// Initial capacity of a list.
 const LIST_FIRST: usize = 4;
 
-/// Most that an allocation takes beyond its bytes: its header, and what it is rounded up to.
+/// Upper bound on per-allocation overhead: header and rounding.
 pub(super) const HEAP_BYTES: usize = 32;
 
-/// A node of a map: eleven keys and values, twelve edges, its parent and length.
+/// Size of a B-tree node: eleven keys and values, twelve edges, parent and length.
 const NODE_BYTES: usize =
     11 * (size_of::<String>() + size_of::<Value>()) + 12 * size_of::<usize>() + 16 + HEAP_BYTES;
 
-/// Of a map's further keys, at least this many share one node: all nodes but the root hold five and more, and
-/// one node in five stands above others.
+/// Lower bound on keys per additional node: non-root nodes hold at least five, and one node in five is internal.
 const KEYS_A_NODE: usize = 4;
 
-/// How many times the size of a tree of JSON values is what is made from it: no part is larger than the value
-/// it comes from, and a list may have twice the room it needs.
+/// Upper bound on a typed request's size relative to its JSON tree: no part is larger than its source value, and a list may have
+/// twice the capacity it needs.
 const MADE_OF_TREE: u64 = 2;
 
-/// Memory of a list of this capacity.
+/// Heap size of a list with this capacity.
 pub(super) fn room<T>(capacity: usize) -> usize {
     match capacity {
         0 => 0,
@@ -48,16 +47,16 @@ pub(super) fn room<T>(capacity: usize) -> usize {
     }
 }
 
-/// One step from a body's root to a value in it.
+/// A segment of a JSON path.
 #[derive(Debug, Clone)]
 pub(super) enum Step {
     Field(Name),
     Index(usize),
 }
 
-/// Where a parse stands, and why it was refused where that is not a matter of shape.
+/// Parser state: the current path, and any error other than a shape mismatch.
 ///
-/// A step that fails is not left, so the path at the end is the path of the failure.
+/// A failed step is not popped, so the final path locates the failure.
 #[derive(Debug)]
 pub(super) struct Scope<'a> {
     path: RefCell<Vec<Step>>,
@@ -66,7 +65,7 @@ pub(super) struct Scope<'a> {
 }
 
 impl<'a> Scope<'a> {
-    /// Begins at the root; `meter` counts the memory of what is parsed.
+    /// Starts at the root, charging allocations to `meter`.
     pub(super) fn new(meter: &'a Meter) -> Self {
         Self {
             path: RefCell::default(),
@@ -75,12 +74,12 @@ impl<'a> Scope<'a> {
         }
     }
 
-    /// Counts memory that is about to be allocated.
+    /// Charges for an upcoming allocation.
     pub(super) fn charge<E: serde::de::Error>(&self, bytes: usize) -> std::result::Result<(), E> {
         self.lift(self.meter.charge(bytes as u64))
     }
 
-    /// Pushes a value onto a list whose memory is counted.
+    /// Pushes onto a list, charging for its growth.
     pub(super) fn push<T, E: serde::de::Error>(
         &self,
         list: &mut Vec<T>,
@@ -89,7 +88,7 @@ impl<'a> Scope<'a> {
         let old = list.capacity();
         if list.len() == old {
             let new = old.saturating_mul(2).max(LIST_FIRST);
-            // Both exist while the values move.
+            // The old and new buffers coexist during the copy.
             self.charge(room::<T>(new))?;
             list.reserve_exact(new - old);
             self.meter.refund(room::<T>(old) as u64);
@@ -98,7 +97,7 @@ impl<'a> Scope<'a> {
         Ok(())
     }
 
-    /// Gives back the room that a finished list does not need.
+    /// Shrinks a finished list and refunds the spare capacity.
     pub(super) fn seal<T>(&self, list: &mut Vec<T>) {
         let before = room::<T>(list.capacity());
         list.shrink_to_fit();
@@ -106,7 +105,7 @@ impl<'a> Scope<'a> {
         self.meter.refund(before.saturating_sub(after) as u64);
     }
 
-    /// Takes back what was counted for a list of this capacity.
+    /// Refunds the charge for a list with this capacity.
     pub(super) fn refund<T>(&self, capacity: usize) {
         self.meter.refund(room::<T>(capacity) as u64);
     }
@@ -123,14 +122,14 @@ impl<'a> Scope<'a> {
         Ok(value)
     }
 
-    /// Refuses for a reason of its own: `error` is what the caller will see.
+    /// Aborts the parse; the caller receives `error` instead of serde's.
     pub(super) fn refuse<E: serde::de::Error>(&self, error: Error) -> E {
         let carrier = E::custom(error.message());
         *self.refusal.borrow_mut() = Some(error);
         carrier
     }
 
-    /// Lifts a result of ours into a parse.
+    /// Converts a crate result to a serde result.
     pub(super) fn lift<T, E: serde::de::Error>(
         &self,
         result: Result<T>,
@@ -154,11 +153,10 @@ impl<'a> Scope<'a> {
     }
 }
 
-/// Parses a whole body with `seed`. A byte order mark before it is skipped, and half of a surrogate pair is read as
-/// U+FFFD (see [`escapes`]).
+/// Parses a body with `seed`. Skips a byte order mark and reads lone surrogates as U+FFFD (see [`escapes`]).
 ///
-/// Errors: `InvalidRequest` if it is not JSON (trailing bytes and nesting over 128 levels included),
-/// `Malformed` if its shape is wrong, or what the seed refused; each names the path.
+/// Errors: `InvalidRequest` for invalid JSON (including trailing bytes and nesting over 128 levels), `Malformed` for a wrong
+/// shape, or the seed's error; each names the path.
 pub(super) fn parse<T, S>(body: &[u8], scope: &Scope<'_>, seed: S) -> Result<T>
 where
     S: for<'de> DeserializeSeed<'de, Value = T>,
@@ -187,13 +185,13 @@ fn explain(body: &[u8], scope: &Scope<'_>, error: serde_json::Error) -> Error {
     if error.classify() != serde_json::error::Category::Data {
         return not_json(body, &error);
     }
-    // No matter of place or shape.
+    // Memory errors are unrelated to path or shape.
     let no_memory =
         |error: &mut Error| matches!(error.kind(), ErrorKind::TooLarge | ErrorKind::Unavailable);
     if let Some(refusal) = scope.refusal.borrow_mut().take_if(no_memory) {
         return refusal;
     }
-    // The shape went wrong first, but a body that breaks off later is no JSON at all.
+    // A syntax error later in the body takes precedence over the shape error.
     if let Err(error) = serde_json::from_slice::<WellFormed>(body) {
         return not_json(body, &error);
     }
@@ -204,8 +202,7 @@ fn explain(body: &[u8], scope: &Scope<'_>, error: serde_json::Error) -> Error {
     }
 }
 
-/// Any JSON whatever, read in full and kept nowhere: `IgnoredAny` does not look at escapes, the size of
-/// numbers or depth.
+/// Validates and discards any JSON value. `IgnoredAny` does not check escapes, number ranges or depth.
 struct WellFormed;
 
 impl<'de> Deserialize<'de> for WellFormed {
@@ -268,24 +265,24 @@ fn at_path(error: Error, path: &str) -> Error {
     placed.with_detail("path", path)
 }
 
-/// 400: a field, value or form of a later version, by name.
+/// 400: a field, value or form that this version does not support.
 pub(super) fn unsupported(what: impl fmt::Display) -> Error {
     let message = format!("{what} is not supported by this version");
     Error::new(ErrorKind::InvalidRequest, "unsupported", message)
 }
 
-/// 422 in the words of serde: what was found where `expected` was.
+/// 422: a type mismatch, worded as serde does.
 pub(super) fn wrong_type(path: &str, found: &Value, expected: &str) -> Error {
     let message = format!("invalid type: {}, expected {expected}", describe(found));
     at_path(Error::malformed(message), path)
 }
 
-/// 422: a variant nobody knows.
+/// 422: an unknown variant.
 pub(super) fn unknown_variant(path: &str, found: &str, known: &[&str]) -> Error {
     at_path(Error::malformed(variant_text(found, known)), path)
 }
 
-/// The sentence of [`unknown_variant`].
+/// The message of [`unknown_variant`].
 pub(super) fn variant_text(found: &str, known: &[&str]) -> String {
     let quoted: Vec<String> = known.iter().map(|name| format!("`{name}`")).collect();
     let expected = match quoted.as_slice() {
@@ -306,7 +303,7 @@ pub(super) fn malformed(path: &str, message: impl Into<String>) -> Error {
     at_path(Error::malformed(message), path)
 }
 
-/// 400: a field nobody knows, with the nearest known one.
+/// 400: an unknown field, suggesting the closest known one.
 pub(super) fn unknown_field(name: &str, known: &[&str]) -> Error {
     let near = known
         .iter()
@@ -321,7 +318,7 @@ pub(super) fn unknown_field(name: &str, known: &[&str]) -> Error {
     unknown(name, &hint)
 }
 
-/// 400: a field that other engines have, and the form that says the same here.
+/// 400: another engine's field, suggesting its equivalent here.
 pub(super) fn unknown_field_for(name: &str, form: &str) -> Error {
     unknown(name, &format!("; did you mean `{form}`?"))
 }
@@ -331,7 +328,7 @@ fn unknown(name: &str, hint: &str) -> Error {
     Error::new(ErrorKind::InvalidRequest, "unknown_field", message)
 }
 
-/// The start of a caller's text, for messages.
+/// Truncates input for quoting in a message.
 pub(super) fn clip(text: &str) -> String {
     text.chars().take(QUOTED_CHARS_MAX).collect()
 }
@@ -348,7 +345,7 @@ fn describe(value: &Value) -> String {
     }
 }
 
-/// Reads any value, refusing a name twice in one object: which of the two counts is nobody's guess.
+/// Reads any value, rejecting duplicate keys as ambiguous.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct AnyValue<'a>(pub(super) &'a Scope<'a>);
 
@@ -400,7 +397,7 @@ impl<'de> Visitor<'de> for AnyValue<'_> {
             list: &mut values,
         };
         while seq.next_element_seed(&mut end)?.is_some() {
-            // In place: a vector has thousands of steps.
+            // Update the path in place: a vector has thousands of elements.
             if let Some(Step::Index(idx)) = scope.path.borrow_mut().last_mut() {
                 *idx += 1;
             }
@@ -431,8 +428,7 @@ impl<'de> Visitor<'de> for AnyValue<'_> {
     }
 }
 
-/// Reads any value onto the end of a list. Most values are numbers of a vector: returned, each would be copied
-/// several times.
+/// Reads a value directly onto the end of a list. Most are vector components, and returning each would copy it several times.
 struct ListEnd<'a, 'b> {
     scope: &'a Scope<'a>,
     list: &'b mut Vec<Value>,
@@ -495,12 +491,12 @@ impl<'de> Visitor<'de> for &mut ListEnd<'_, '_> {
     }
 }
 
-/// 400: a name twice in one object.
+/// 400: a duplicate key.
 pub(super) fn duplicate(name: &str) -> Error {
     Error::invalid(format!("duplicate field `{}`", clip(name)))
 }
 
-/// Parses a body that must be an object, counting also what will be made of it. Errors: as [`parse`].
+/// Parses a body that must be an object, also charging for its typed form. Errors: as [`parse`].
 pub(super) fn parse_object(body: &[u8], meter: &Meter) -> Result<Map<String, Value>> {
     let scope = Scope::new(meter);
     let tree = parse(body, &scope, AnyValue(&scope))?;
@@ -511,7 +507,7 @@ pub(super) fn parse_object(body: &[u8], meter: &Meter) -> Result<Map<String, Val
     }
 }
 
-/// Reads any value as [`AnyValue`] does, counting also what will be made of it.
+/// Reads any value as [`AnyValue`] does, also charging for its typed form.
 pub(super) fn next_tree<'de, A: MapAccess<'de>>(
     scope: &Scope<'_>,
     map: &mut A,
@@ -528,7 +524,7 @@ pub(super) fn next_tree<'de, A: MapAccess<'de>>(
 pub(super) struct Seen(BTreeSet<String>);
 
 impl Seen {
-    /// Notes a name. Errors: a refusal if it was there before.
+    /// Records a name. Errors: rejects a duplicate.
     pub(super) fn note<E: serde::de::Error>(
         &mut self,
         scope: &Scope<'_>,
@@ -541,12 +537,12 @@ impl Seen {
     }
 }
 
-/// 422 in the words of serde, inside a parse.
+/// 422 from within a visitor: a type mismatch.
 pub(super) fn expected<E: serde::de::Error>(found: serde::de::Unexpected<'_>, what: &str) -> E {
     E::invalid_type(found, &what)
 }
 
-/// 422 with a sentence, inside a parse.
+/// 422 from within a visitor, with a custom message.
 pub(super) fn shape<E: serde::de::Error>(message: impl fmt::Display) -> E {
     E::custom(message)
 }

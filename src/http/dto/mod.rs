@@ -1,7 +1,7 @@
-//! The foreign API's words: request bodies to typed requests, answers to JSON. They stop here.
+//! The wire format: request bodies to typed requests, results to JSON. turbopuffer's vocabulary stops here.
 //!
-//! Owns the field names, the shapes and their refusals. Must not know: the engine, status codes, axum.
-//! Read `write.rs` first; `json.rs` says how a wrong body is told.
+//! Owns: field names, shapes and their validation errors. Must not know: the engine, status codes, axum. Read `write.rs` first,
+//! and `json.rs` for error reporting.
 
 mod aggregate;
 pub(super) mod bulk;

@@ -1,4 +1,4 @@
-//! Several questions in one request: `queries`, and how their rows become one list.
+//! Multi-query requests: `queries` and the fusion of their results.
 
 use serde_json::{Map, Value};
 
@@ -16,7 +16,7 @@ const QUERIES: &str = "queries";
 const RERANK: &str = "rerank_by";
 const FUSION: &str = "fusion";
 
-/// What stands beside `queries`, for all of them, and `queries`.
+/// The top-level fields of a multi-query request.
 pub(in crate::http) const FIELDS: [Field; 12] = [
     required(
         QUERIES,
@@ -44,12 +44,12 @@ pub(in crate::http) const FIELDS: [Field; 12] = [
     shared::RECALL,
 ];
 
-/// Added to each rank where the request names nothing.
+/// The default RRF constant, added to each rank.
 const RANK_CONSTANT: f64 = 60.0;
 
-/// Parses the questions of a request that has `queries`; they share freshness and `allow_degraded`.
+/// Parses the subqueries in `queries`, which share `consistency` and `allow_degraded`.
 ///
-/// Errors: as of one question, `InvalidRequest` for none, too many, and fields at the wrong level.
+/// Errors: as for a single query; `InvalidRequest` for no subqueries, too many, or fields at the wrong level.
 pub(super) fn parse_multi(
     fields: &Map<String, Value>,
     queries: &Value,
@@ -150,7 +150,7 @@ fn parse_fuse(fields: &Map<String, Value>, asks: &[Ask]) -> Result<Option<Fuse>>
         Ask::Totals(_) | Ask::Recall(_) => 0,
     });
     let largest = rows.max().unwrap_or(0);
-    // The limit is at most 10,000; what reaches too far is refused where the lists are fused.
+    // The limit is at most 10,000; fusion rejects an excessive offset.
     Ok(Some(Fuse {
         by,
         weights,
@@ -159,7 +159,7 @@ fn parse_fuse(fields: &Map<String, Value>, asks: &[Ask]) -> Result<Option<Fuse>>
     }))
 }
 
-/// Reads how ranks are fused: the constant, and a weight for each query.
+/// Parses rank fusion: the constant and a weight per query.
 fn parse_ranks(rerank: &Value, n_queries: usize) -> Result<(FuseBy, Vec<f64>)> {
     let options = match rerank {
         Value::Array(parts) => match parts.as_slice() {
@@ -182,7 +182,7 @@ fn parse_ranks(rerank: &Value, n_queries: usize) -> Result<(FuseBy, Vec<f64>)> {
     Ok((FuseBy::Ranks { constant }, weights))
 }
 
-/// Reads how the scores of two queries are fused.
+/// Parses score fusion of two queries.
 fn parse_alpha(fusion: &Value, asks: &[Ask]) -> Result<(FuseBy, Vec<f64>)> {
     let Value::Object(options) = fusion else {
         return Err(wrong_type(FUSION, fusion, "a map"));

@@ -1,4 +1,4 @@
-//! What is told about namespaces: schemas, metadata, listings.
+//! Namespace responses: schemas, metadata, listings.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -11,16 +11,16 @@ use crate::types::{
     AttributeSchema, AttributeType, DistanceMetric, NamespaceName, NamespaceSchema,
 };
 
-/// Names on a page where the request does not say.
+/// Default page size.
 const PAGE_NAMES: usize = 1_000;
 
-/// Most names on a page.
+/// Maximum page size.
 const PAGE_NAMES_MAX: usize = 1_000;
 
-/// First byte of a cursor, so that a later form is told apart.
+/// Format version, the first byte of a cursor.
 const CURSOR_VERSION: u8 = 1;
 
-/// The schema as its own endpoint shows it: options that do not apply are null.
+/// Renders the schema for the schema endpoint; inapplicable options are null.
 pub(in crate::http) fn schema_view(schema: &NamespaceSchema) -> Value {
     let mut view = Map::new();
     if let Some(kind) = schema.id_kind {
@@ -35,7 +35,7 @@ pub(in crate::http) fn schema_view(schema: &NamespaceSchema) -> Value {
         });
         if attribute.kind.is_vector() {
             config["ann"] = json!(true);
-            // The API shows the attribute of that name as if the option did not exist for it.
+            // turbopuffer reports `filterable` as null for this attribute.
             if name == "vector" {
                 config["filterable"] = Value::Null;
             }
@@ -46,7 +46,7 @@ pub(in crate::http) fn schema_view(schema: &NamespaceSchema) -> Value {
     Value::Object(view)
 }
 
-/// Options that both views show only where they are on.
+/// Adds the options that both views show only when enabled.
 fn show_options(attribute: &AttributeSchema, config: &mut Value) {
     let options = [
         ("regex", attribute.regex),
@@ -63,7 +63,7 @@ fn show_options(attribute: &AttributeSchema, config: &mut Value) {
     }
 }
 
-/// The schema inside the metadata: what does not apply is left out, vectors name their metric.
+/// Renders the schema for metadata: inapplicable options are omitted, and vectors include their metric.
 fn metadata_schema(schema: &NamespaceSchema) -> Value {
     let mut view = Map::new();
     if let Some(kind) = schema.id_kind {
@@ -87,7 +87,7 @@ fn metadata_schema(schema: &NamespaceSchema) -> Value {
     Value::Object(view)
 }
 
-/// Which of the two metadata endpoints asks: they differ in one field.
+/// The version of the metadata endpoint. The two differ in one field.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::http) enum MetadataVersion {
     /// `/v1`, older clients.
@@ -119,7 +119,7 @@ pub(in crate::http) fn metadata_view(description: &Description, version: Metadat
         "encryption": encryption,
         "index": index,
     });
-    // Both are shown only where they are set.
+    // Both are omitted unless set.
     if description.settings.read_only {
         view["read_only"] = json!(true);
     }
@@ -129,20 +129,20 @@ pub(in crate::http) fn metadata_view(description: &Description, version: Metadat
     view
 }
 
-/// A listing as asked for.
+/// A request to list namespaces.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in crate::http) struct ListRequest {
     /// Literal prefix of the names.
     pub(in crate::http) prefix: String,
     /// The name after which the page starts.
     pub(in crate::http) after: Option<NamespaceName>,
-    /// Most names on the page.
+    /// Maximum names on the page.
     pub(in crate::http) page_size: usize,
 }
 
 /// Reads the query string of a listing; other parameters are ignored, as clients add their own.
 ///
-/// Errors: `InvalidRequest` for a page size outside 1 to 1,000 or a cursor that no listing gave.
+/// Errors: `InvalidRequest` for a page size outside 1 to 1,000 or an invalid cursor.
 pub(in crate::http) fn parse_list(parameters: &[(String, String)]) -> Result<ListRequest> {
     let find = |wanted: &str| {
         let found = parameters.iter().find(|(name, _)| name == wanted);

@@ -1,4 +1,4 @@
-//! Bodies that are not JSON: the cause, by name, and the way out. Runs only once the reader has refused a body.
+//! Diagnoses invalid JSON and suggests a fix. Runs only after the parser has rejected a body.
 
 use std::str;
 
@@ -7,10 +7,10 @@ use encoding_rs::WINDOWS_1252;
 use crate::error::{Error, ErrorKind};
 use crate::files::json;
 
-/// Longest part of a body repeated in a message, characters.
+/// Maximum characters of input quoted in a message.
 const QUOTED_CHARS_MAX: usize = 100;
 
-/// Names the cause for which the reader refused a body. `InvalidRequest` with code `not_json`.
+/// Explains a parse failure as `InvalidRequest` with code `not_json`.
 pub(super) fn not_json(body: &[u8], error: &serde_json::Error) -> Error {
     let cause = encoding(body)
         .or_else(|| no_utf8(body))
@@ -19,7 +19,7 @@ pub(super) fn not_json(body: &[u8], error: &serde_json::Error) -> Error {
     Error::new(ErrorKind::InvalidRequest, "not_json", cause)
 }
 
-/// Tells UTF-16 and UTF-32 by their marks, or by the zero bytes around the first character, which is one of ASCII.
+/// Detects UTF-16 and UTF-32 from a byte order mark or the zero bytes in the first character, which is ASCII.
 fn encoding(body: &[u8]) -> Option<String> {
     let name = match body {
         [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => "UTF-32",
@@ -35,7 +35,7 @@ fn encoding(body: &[u8]) -> Option<String> {
     ))
 }
 
-/// Tells a body of one byte a character by the first byte that UTF-8 has not there.
+/// Diagnoses the first invalid UTF-8 byte, which often indicates a single-byte encoding.
 fn no_utf8(body: &[u8]) -> Option<String> {
     let error = str::from_utf8(body).err()?;
     let (before, rest) = body.split_at(error.valid_up_to());
@@ -50,7 +50,7 @@ fn no_utf8(body: &[u8]) -> Option<String> {
     if error.error_len().is_none() {
         return Some("the body is not whole: it ends within a character".to_owned());
     }
-    // Characters of several bytes before it: UTF-8 that was damaged.
+    // Earlier multi-byte characters suggest corrupt UTF-8.
     if !before.is_ascii() {
         return Some(format!(
             "the body is not UTF-8: {place} belongs to no character"
@@ -64,7 +64,7 @@ fn no_utf8(body: &[u8]) -> Option<String> {
     ))
 }
 
-/// Finds the line and the byte at which the reader stopped.
+/// Byte offsets of the failing line and of the error itself.
 fn stop(body: &[u8], error: &serde_json::Error) -> Option<(usize, usize)> {
     let line_start = match error.line().checked_sub(2) {
         None => 0,
@@ -76,7 +76,7 @@ fn stop(body: &[u8], error: &serde_json::Error) -> Option<(usize, usize)> {
     Some((line_start, line_start + error.column().saturating_sub(1)))
 }
 
-/// Shows what stands in the place of a value, such as a comment.
+/// Quotes the text found instead of a value, such as a comment.
 fn found(body: &[u8], error: &serde_json::Error) -> String {
     let cause = error.to_string();
     let is_place = |start: &&str| cause.starts_with(*start);
@@ -90,7 +90,7 @@ fn found(body: &[u8], error: &serde_json::Error) -> String {
     }
 }
 
-/// Names a word that programs write though JSON has no such value, and where it is.
+/// Diagnoses and locates a non-JSON literal such as `NaN` or `None`.
 fn word(body: &[u8], error: &serde_json::Error) -> Option<String> {
     let (line_start, at) = stop(body, error)?;
     let is_part = |byte: &u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'+' | b'_');
@@ -124,7 +124,7 @@ fn word(body: &[u8], error: &serde_json::Error) -> Option<String> {
     ))
 }
 
-/// List or map around a byte.
+/// An array or object that encloses a byte.
 #[derive(Debug, Clone, Copy)]
 struct Container<'a> {
     /// Offset of the opening bracket.
@@ -141,7 +141,7 @@ enum Key<'a> {
     Index(usize),
 }
 
-/// Path to a byte of a body, as far as brackets, commas and texts tell; behind the byte the body may be anything.
+/// The path to a byte, derived from brackets, commas and strings alone. The rest of the body may be invalid.
 #[derive(Debug)]
 struct JsonPath<'a> {
     body: &'a [u8],
@@ -149,7 +149,7 @@ struct JsonPath<'a> {
 }
 
 impl<'a> JsonPath<'a> {
-    /// Finds the path to the byte at `end`, which is not within a text.
+    /// Finds the path to the byte at `end`, which must be outside a string.
     fn of(body: &'a [u8], end: usize) -> Self {
         let mut containers: Vec<Container<'a>> = Vec::new();
         let mut at = 0;
@@ -188,7 +188,7 @@ impl<'a> JsonPath<'a> {
         Self { body, containers }
     }
 
-    /// Names the place, `: ` after it: a document by its row and id, as other refusals do, anything else by its path.
+    /// Formats the location, followed by `: `. Documents are identified by row and id, as in other errors; the rest by path.
     fn name(&self) -> String {
         let shown = |text: &[u8]| -> String {
             String::from_utf8_lossy(text)
@@ -271,7 +271,7 @@ impl<'a> JsonPath<'a> {
         }
     }
 
-    /// Number, or text with its quotes, that begins at `start`.
+    /// The number or quoted string at `start`.
     fn scalar(&self, start: usize) -> &'a [u8] {
         let rest = &self.body[start..];
         let end = match rest.first() {
@@ -285,7 +285,7 @@ impl<'a> JsonPath<'a> {
     }
 }
 
-/// End of the text whose opening quote is at `start`, its closing quote included, or of the body.
+/// Offset past the string whose opening quote is at `start`, or the end of the body.
 fn text_end(body: &[u8], start: usize) -> usize {
     json::text_end(body, start).unwrap_or(body.len())
 }

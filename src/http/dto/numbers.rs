@@ -1,9 +1,9 @@
-//! Lists of numbers, most of which are vectors: read from their text in one pass.
+//! Single-pass parser for arrays of numbers, most of which are vectors.
 
-/// Integers of more digits may have no exact f64.
+/// Longer integers may not be exactly representable as f64.
 const EXACT_DIGITS_MAX: usize = 15;
 
-/// How many numbers a list holds if it begins with one; `None` for anything else. `text` is one JSON value.
+/// Counts the elements of an array that starts with a number; otherwise `None`. `text` must be one JSON value.
 pub(super) fn count(text: &str) -> Option<usize> {
     let list = text.strip_prefix('[')?.trim_ascii_start();
     if !matches!(list.as_bytes().first()?, b'-' | b'0'..=b'9') {
@@ -14,15 +14,14 @@ pub(super) fn count(text: &str) -> Option<usize> {
 
 /// Reads a list that [`count`] has counted: its numbers, and whether all were written as integers.
 ///
-/// `None` where a value is no number, is out of range, or is an integer that f64 may not hold: whoever reads
-/// value by value can tell what it is.
+/// `None` for a non-number, a number out of range or an integer that f64 may round; the caller falls back to the general parser.
 pub(super) fn read(text: &str, n_numbers: usize) -> Option<(Vec<f64>, bool)> {
     let mut rest = text.strip_prefix('[')?.as_bytes();
     let mut numbers = Vec::with_capacity(n_numbers);
     let mut integers = true;
     loop {
         rest = rest.trim_ascii_start();
-        // JSON knows no `inf` and no `nan`, the reader does.
+        // The float parser accepts `inf` and `nan`, but JSON does not.
         if !matches!(rest.first()?, b'-' | b'0'..=b'9') {
             return None;
         }
@@ -48,7 +47,7 @@ pub(super) fn read(text: &str, n_numbers: usize) -> Option<(Vec<f64>, bool)> {
     }
 }
 
-/// Whether a number has neither fraction nor exponent; `-0` is a float, for integers have no such value.
+/// Whether a number has neither fraction nor exponent. `-0` is a float, since integers have no negative zero.
 fn is_integer(written: &[u8]) -> bool {
     written != b"-0"
         && !written

@@ -1,13 +1,13 @@
-//! Names that other search engines have for what a query or a write says here, and how it is said.
+//! Suggestions for requests that use other search engines' field names.
 
 use serde_json::{Map, Value, json};
 
 use super::json::clip;
 
-/// Most numbers of a vector repeated in a hint.
+/// Maximum vector components quoted in a suggestion.
 const NUMBERS_MAX: usize = 8;
 
-/// Comparisons of filters that are maps, such as `{"year": {"$gte": 1900}}`.
+/// Operators of map-style filters, such as `{"year": {"$gte": 1900}}`.
 const COMPARISONS: [(&str, &str); 8] = [
     ("$eq", "Eq"),
     ("$ne", "NotEq"),
@@ -19,7 +19,7 @@ const COMPARISONS: [(&str, &str); 8] = [
     ("$nin", "NotIn"),
 ];
 
-/// Says how a query asks here for what it asks by a name of another engine, in its own values where they fit.
+/// Suggests the equivalent of another engine's query field, reusing the request's values where possible.
 pub(super) fn in_query(name: &str, fields: &Map<String, Value>) -> Option<String> {
     let value = fields.get(name)?;
     let hint = match plain(name).as_str() {
@@ -66,7 +66,7 @@ pub(super) fn in_query(name: &str, fields: &Map<String, Value>) -> Option<String
     Some(hint)
 }
 
-/// Says how documents are sent here, where a write has them under a name of another engine.
+/// Suggests `upsert_rows` for another engine's document field.
 pub(super) fn in_write(name: &str) -> Option<&'static str> {
     match plain(name).as_str() {
         "documents" | "docs" | "records" | "points" | "objects" | "items" | "rows" | "data"
@@ -77,7 +77,7 @@ pub(super) fn in_write(name: &str) -> Option<&'static str> {
     }
 }
 
-/// Names without regard to case and underscores: `topK` is `top_k`.
+/// Normalizes case and underscores, so that `topK` matches `top_k`.
 fn plain(name: &str) -> String {
     let letters = name.chars().filter(|letter| *letter != '_');
     letters.take(64).flat_map(char::to_lowercase).collect()
@@ -89,7 +89,7 @@ fn is_vector(value: &Value) -> bool {
 }
 
 fn nearest(attribute: &str, value: &Value) -> String {
-    // Several queries at once, or one within a map: the first is example enough.
+    // For a list or map of vectors, use the first as the example.
     let vector = match value {
         Value::Array(vectors) if vectors.first().is_some_and(is_vector) => vectors.first(),
         Value::Object(parts) => parts.values().find(|part| is_vector(part)),
@@ -118,7 +118,7 @@ fn by_words(text: &str) -> String {
     format!("\"rank_by\": [attribute, \"BM25\", {}]", json!(clip(text)))
 }
 
-/// The first test of a filter that is a map; text is a filter here too.
+/// Translates the first condition of a map-style filter. String filters pass through.
 fn filters(value: &Value) -> String {
     let test = match value {
         Value::String(text) => return format!("\"filters\": {}", json!(clip(text))),

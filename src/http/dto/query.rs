@@ -98,18 +98,18 @@ pub(in crate::http) const FIELDS: [Field; 20] = [
     ),
 ];
 
-/// What the API has and this version refuses by name.
+/// API fields that this version rejects as unsupported.
 const LATER: [&str; 1] = ["rerank_by"];
 
 const CURSOR: &str = "cursor";
 
-/// Staleness of `eventual` where the request names none, seconds.
+/// Default maximum staleness for `eventual`.
 const STALENESS_SECONDS: u64 = 60;
 
-/// How vectors come back.
+/// The encoding of vectors in a response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(in crate::http) enum VectorEncoding {
-    /// JSON numbers in the shortest form that reads back as the same f32.
+    /// JSON numbers, in the shortest form that round-trips as f32.
     #[default]
     Float,
     /// Base64 of little-endian f32.
@@ -119,29 +119,29 @@ pub(in crate::http) enum VectorEncoding {
 /// The body of a query.
 #[derive(Debug, Clone, PartialEq)]
 pub(in crate::http) struct QueryBody {
-    /// What is asked.
+    /// The request for the engine.
     pub(in crate::http) asked: Questions,
-    /// What the answer looks like.
+    /// The response format.
     pub(in crate::http) form: AnswerForm,
     /// Whether the namespace is evicted from the cache first.
     pub(in crate::http) disable_cache: bool,
 }
 
-/// What an answer looks like.
+/// The format of a query response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(in crate::http) struct AnswerForm {
-    /// How vectors come back.
+    /// The encoding of returned vectors.
     pub(in crate::http) encoding: VectorEncoding,
-    /// Whether it answers a list of questions (`queries`), so that it is one of answers.
+    /// Whether the request used `queries`, so that the response is a list of results.
     pub(in crate::http) is_multi: bool,
-    /// Tells questions apart whose pages are not each other's; `None` where no pages are asked for.
+    /// The fingerprint that ties cursors to this query; `None` without pagination.
     pub(in crate::http) pages_of: Option<u64>,
 }
 
 /// Parses the body of a query.
 ///
-/// Errors: `InvalidRequest` if it is not JSON, makes no sense or asks for what this version lacks,
-/// `Malformed` if its shape is wrong, what `meter` says where there is no memory for it.
+/// Errors: `InvalidRequest` for invalid JSON, invalid values or unsupported features; `Malformed` for a wrong shape; the meter's
+/// error if memory is short.
 pub(in crate::http) fn parse_query(body: &[u8], meter: &Meter) -> Result<QueryBody> {
     let fields = parse_object(body, meter)?;
     let consistency = parse_consistency(&fields)?;
@@ -204,12 +204,12 @@ pub(super) fn parse_target_recall(fields: &Map<String, Value>) -> Result<Option<
     }
 }
 
-/// What `cursor` says.
+/// The parsed `cursor` field.
 #[derive(Debug, Default)]
 struct Paged {
-    /// The page asked for; `None` where it is the first one, or where there are no pages.
+    /// The requested page; `None` for the first page or without pagination.
     cursor: Option<Cursor>,
-    /// What the cursors of the question are told from others by, where there are pages.
+    /// The query's fingerprint, if paginating.
     pages_of: Option<u64>,
 }
 
@@ -223,7 +223,7 @@ impl Paged {
     }
 }
 
-/// Parses `cursor`, of which `true` and a text ask for a page.
+/// Parses `cursor`; `true` or a string enables pagination.
 fn parse_paging(fields: &Map<String, Value>) -> Result<Paged> {
     let cursor = match given(fields, CURSOR) {
         None | Some(Value::Bool(false)) => return Ok(Paged::default()),
@@ -241,15 +241,15 @@ fn parse_paging(fields: &Map<String, Value>) -> Result<Paged> {
     })
 }
 
-/// Of the fields that decide which rows there are and in which order: a cursor is of no other question.
+/// Hashes the fields that determine the rows and their order, so that a cursor cannot be used with another query.
 fn fingerprint(fields: &Map<String, Value>) -> u64 {
     let names = ["rank_by", "filters", "aggregate_by", "group_by"];
     let asked = names.map(|name| given(fields, name));
-    // What was read as JSON can be written as JSON.
+    // Serializing parsed JSON cannot fail.
     xxh3_64(&serde_json::to_vec(&asked).unwrap_or_default())
 }
 
-/// Parses `as_of`; a cursor names its state itself.
+/// Parses `as_of`; a cursor carries its own.
 fn parse_as_of(fields: &Map<String, Value>, cursor: Option<&Cursor>) -> Result<Option<AsOf>> {
     const AT: &str = "as_of";
     let forms = match given(fields, AT) {
@@ -278,9 +278,9 @@ fn parse_as_of(fields: &Map<String, Value>, cursor: Option<&Cursor>) -> Result<O
     }))
 }
 
-/// Parses one question.
+/// Parses one subquery.
 ///
-/// Errors: as of `parse_query`.
+/// Errors: as `parse_query`.
 pub(super) fn parse_ask(
     fields: &Map<String, Value>,
     consistency: Consistency,
@@ -322,12 +322,12 @@ pub(super) fn parse_ask(
     }))
 }
 
-/// A field that is there and not null.
+/// Returns a field unless it is absent or null.
 pub(super) fn given<'a>(fields: &'a Map<String, Value>, name: &str) -> Option<&'a Value> {
     fields.get(name).filter(|value| !value.is_null())
 }
 
-/// `limit.per`.
+/// Parses `limit.per`.
 fn parse_per(fields: &Map<String, Value>) -> Result<Option<LimitPer>> {
     const AT: &str = "limit.per";
     let limit = fields.get("limit").and_then(Value::as_object);
@@ -406,11 +406,11 @@ fn parse_window(fields: &Map<String, Value>) -> Result<(usize, usize)> {
             limits::QUERY_LIMIT_MAX
         )));
     }
-    // At most 10,000 by the line above.
+    // At most 10,000, checked above.
     Ok((limit, offset as usize))
 }
 
-/// `limit` or `top_k`; `None` where neither is there.
+/// Parses `limit` or `top_k`; `None` if both are absent.
 pub(super) fn parse_limit_of(fields: &Map<String, Value>) -> Result<Option<usize>> {
     let limit = match (fields.get("limit"), fields.get("top_k")) {
         (Some(_), Some(_)) => {
@@ -467,7 +467,7 @@ fn parse_include(fields: &Map<String, Value>) -> Result<Include> {
         (Some(Value::Bool(true)), None) => Ok(Include::Everything),
         (Some(value), None) => {
             let mut names = parse_names("include_attributes", value, "a boolean or a sequence")?;
-            // The id always comes back.
+            // The id is always returned.
             names.retain(|name| name != "id");
             Ok(Include::Only(names))
         }
@@ -481,7 +481,7 @@ fn parse_include(fields: &Map<String, Value>) -> Result<Include> {
     }
 }
 
-/// Names in order, each once.
+/// Parses a list of names, preserving order and dropping duplicates.
 fn parse_names(path: &str, value: &Value, expected: &str) -> Result<Vec<String>> {
     let Value::Array(parts) = value else {
         return Err(wrong_type(path, value, expected));
@@ -523,7 +523,7 @@ fn parse_encoding(fields: &Map<String, Value>) -> Result<VectorEncoding> {
     }
 }
 
-/// A field that is true or false, and false where it is absent.
+/// Parses a boolean field that defaults to false.
 pub(super) fn parse_flag(fields: &Map<String, Value>, name: &str) -> Result<bool> {
     match given(fields, name) {
         None => Ok(false),
@@ -542,7 +542,7 @@ fn parse_consistency(fields: &Map<String, Value>) -> Result<Consistency> {
     let level = match given(options, "level") {
         Some(Value::String(level)) => level.as_str(),
         Some(other) => return Err(wrong_type("consistency.level", other, "a string")),
-        // The clients' types leave it open.
+        // The level is optional in the client SDKs.
         None => "strong",
     };
     let (consistency, own_field) = match level {
@@ -564,7 +564,7 @@ fn parse_consistency(fields: &Map<String, Value>) -> Result<Consistency> {
             let min_seq = WalSeq(unsigned("consistency.min_seq", value)?);
             (Consistency::Session { min_seq }, "min_seq")
         }
-        // `session` is ours; the sentence is the API's.
+        // The message mirrors turbopuffer's, so it omits the `session` extension.
         other => {
             return Err(unknown_variant(
                 "consistency.level",

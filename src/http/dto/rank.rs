@@ -11,13 +11,12 @@ use crate::types::limits;
 
 const AT: &str = "rank_by";
 
-/// A second element that does not rank.
+/// An operator that is not supported for ranking.
 const NO_RANK: &str = "VectorDist";
 
 /// Parses `rank_by`.
 ///
-/// Errors: `Malformed` for unknown forms, `InvalidRequest` for forms of later versions, by name, and for
-/// empty or oversized lists.
+/// Errors: `Malformed` for unknown forms, `InvalidRequest` for unsupported forms and empty or oversized lists.
 pub(super) fn parse_rank(value: &Value) -> Result<RankBy> {
     let Value::Array(parts) = value else {
         return Err(wrong_type(AT, value, "a sequence"));
@@ -61,7 +60,7 @@ fn parse_named(attribute: &str, how: &str, rest: &[Value]) -> Result<RankBy> {
     }
 }
 
-/// Whether it is a ranking by one attribute, which may have the name of a function.
+/// Whether this ranks by a single attribute, which may share its name with a function.
 fn is_named(how: &str, rest: &[Value]) -> bool {
     match how {
         "asc" | "desc" => rest.is_empty(),

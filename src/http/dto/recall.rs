@@ -1,4 +1,4 @@
-//! The body and the answer of a measurement of recall.
+//! The request and response of a recall measurement.
 
 use serde::Serialize;
 
@@ -14,7 +14,7 @@ use crate::query::reply::{Answers, Found, RecallReport};
 use crate::query::request::{Ask, Consistency, Questions, RankBy, Recall};
 use crate::runtime::Meter;
 
-/// The fields of a measurement of recall.
+/// The fields of a recall request.
 pub(in crate::http) const FIELDS: [Field; 6] = [
     field("num", Shape::Count, "How many searches; 25 if absent."),
     field("top_k", Shape::Count, "Rows of each; 10 if absent."),
@@ -36,13 +36,13 @@ pub(in crate::http) const FIELDS: [Field; 6] = [
     ),
 ];
 
-/// Searches, and rows of each, where the request names none.
+/// Defaults for `num` and `top_k`.
 const SEARCHES: usize = 25;
 const TOP_K: usize = 10;
 
 /// Parses the body; `seed` picks the vectors.
 ///
-/// Errors: `InvalidRequest` if it is not JSON or makes no sense, `Malformed` if its shape is wrong, what `meter` says.
+/// Errors: `InvalidRequest` for invalid JSON or values, `Malformed` for a wrong shape, or the meter's error.
 pub(in crate::http) fn parse_recall(body: &[u8], seed: u64, meter: &Meter) -> Result<Questions> {
     let fields = parse_object(body, meter)?;
     if let Some(name) = fields.keys().find(|name| !is_known(&FIELDS, name)) {
@@ -107,7 +107,7 @@ struct TruthView<'a> {
     nearest_neighbors: Rows<'a>,
 }
 
-/// Encodes the answer. Errors: `Internal` if there is none in the answers, which asking for one excludes.
+/// Encodes the response. Errors: `Internal` if the results lack a recall report, which would be a bug.
 pub(in crate::http) fn encode_recall(answers: &Answers) -> Result<Vec<u8>> {
     let Some(Found::Recall(report)) = answers.found.first() else {
         return Err(Error::internal(

@@ -1,4 +1,4 @@
-//! Answers as JSON, written straight from borrowed rows.
+//! Query responses, serialized directly from borrowed rows.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -18,10 +18,10 @@ use crate::query::reply::{
 use crate::text::Fragment;
 use crate::types::{DocId, Timestamp, Value};
 
-/// The API bills no query for less, bytes.
+/// Minimum billable bytes per query, as in turbopuffer.
 const BILLED_BYTES_MIN: u64 = 256_000_000;
 
-/// Bytes of an answer's head, before its rows.
+/// Size of a response without its rows.
 const HEAD_BYTES: usize = 768;
 
 struct QueryReply<'a> {
@@ -61,7 +61,7 @@ impl Serialize for QueryReply<'_> {
     }
 }
 
-/// One answer among several.
+/// The result of one subquery.
 struct FoundView<'a> {
     found: &'a Found,
     encoding: VectorEncoding,
@@ -75,7 +75,7 @@ impl Serialize for FoundView<'_> {
     }
 }
 
-/// Writes what one question found, under the name of its kind.
+/// Writes a subquery's result under the key for its kind.
 fn found_entry<M: SerializeMap>(
     map: &mut M,
     found: &Found,
@@ -96,7 +96,7 @@ fn found_entry<M: SerializeMap>(
                 groups,
             },
         ),
-        // Both have answers of their own.
+        // Both have their own response formats.
         Found::Recall(_) | Found::Plan(_) => Ok(()),
     }
 }
@@ -132,7 +132,7 @@ struct Performance {
     segments_pruned: u64,
 }
 
-/// The share of bytes in memory from which an answer counts as hot.
+/// Minimum fraction of bytes read from memory for a query to count as hot.
 const HOT_SHARE: f64 = 0.99;
 
 impl Performance {
@@ -157,7 +157,7 @@ impl Performance {
     }
 }
 
-/// What part `bytes` are of all that were read, 0 to 1.
+/// Returns `bytes` as a fraction of all bytes read.
 fn share(bytes: u64, coverage: &Coverage) -> f64 {
     match coverage.memory_bytes + coverage.disk_bytes + coverage.store_bytes {
         0 => 1.0,
@@ -165,7 +165,7 @@ fn share(bytes: u64, coverage: &Coverage) -> f64 {
     }
 }
 
-/// Where nearly all bytes came from: the proof that the answer is current costs a few from the store.
+/// Classifies a query by the source of most of its bytes. Even a hot one reads its freshness proof from the store.
 fn temperature(coverage: &Coverage) -> &'static str {
     if share(coverage.memory_bytes, coverage) >= HOT_SHARE {
         "hot"
@@ -176,7 +176,7 @@ fn temperature(coverage: &Coverage) -> &'static str {
     }
 }
 
-/// Encodes the answer to a query; `is_multi` where it asked a list of questions. Errors: `Internal` if JSON cannot hold it, which its types exclude.
+/// Encodes a query response. Errors: `Internal` if serialization fails, which the types rule out.
 pub(in crate::http) fn encode_query(
     answers: &Answers,
     form: AnswerForm,
@@ -193,7 +193,7 @@ pub(in crate::http) fn encode_query(
     })
 }
 
-/// Encodes any answer.
+/// Encodes any response.
 pub(in crate::http) fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>> {
     let mut bytes = Vec::with_capacity(HEAD_BYTES);
     serde_json::to_writer(&mut bytes, value)
@@ -281,7 +281,7 @@ struct DistView(Dist);
 impl Serialize for DistView {
     fn serialize<S: Serializer>(&self, out: S) -> std::result::Result<S::Ok, S::Error> {
         match self.0 {
-            // With the digits of an `f32`, where it fits one.
+            // Print with `f32` precision if the value is in range.
             Dist::Distance(distance) if (distance as f32).is_finite() => {
                 out.serialize_f32(distance as f32)
             }
@@ -348,7 +348,7 @@ impl Serialize for GroupView<'_> {
     }
 }
 
-/// An id as JSON: a number, or text.
+/// An id as a JSON number or string.
 pub(super) struct IdView<'a>(pub(super) &'a DocId);
 
 impl Serialize for IdView<'_> {
@@ -405,7 +405,7 @@ impl Serialize for ValueView<'_> {
     }
 }
 
-/// `2024-03-02T00:00:00.000000000Z`; the bare number of milliseconds beyond the calendar.
+/// Formats as `2024-03-02T00:00:00.000000000Z`, or as raw milliseconds if out of calendar range.
 fn nanoseconds(time: Timestamp) -> String {
     DateTime::from_timestamp_millis(time.0).map_or_else(
         || time.0.to_string(),
@@ -413,7 +413,7 @@ fn nanoseconds(time: Timestamp) -> String {
     )
 }
 
-/// Logical bytes of what one question found; a number has 8.
+/// Logical bytes of a subquery's result; an aggregate counts as 8.
 fn found_bytes(found: &Found) -> u64 {
     match found {
         Found::Rows(rows) => rows.iter().map(row_bytes).sum(),
@@ -428,7 +428,7 @@ fn found_bytes(found: &Found) -> u64 {
     }
 }
 
-/// Logical bytes of a row, as billed: the id, 4 of a distance or score, and the attributes that came back.
+/// Billable logical bytes of a row: the id, 4 for a distance or score, and the returned attributes.
 fn row_bytes(row: &Row) -> u64 {
     let id = match &row.id {
         DocId::Uint(_) => 8,

@@ -1,4 +1,4 @@
-//! Documents in both forms, rows and columns, and lists of ids: straight into typed documents.
+//! Deserializes rows, columns and id lists directly into typed documents.
 
 use std::fmt;
 
@@ -12,7 +12,7 @@ use super::value::{AnyRaw, Name, Names};
 use crate::error::{Error, Result};
 use crate::types::document::{Document, RawValue};
 
-/// A name's place among the known ones, beyond its text.
+/// Memory overhead of an interned name.
 const NAME_BYTES: usize = 4 * size_of::<(Name, Name, usize)>() + HEAP_BYTES;
 
 const ID: &str = "an id: an unsigned integer or a string";
@@ -24,7 +24,7 @@ type Parsed<T, E> = std::result::Result<T, E>;
 pub(super) struct Rows<'a> {
     pub(super) scope: &'a Scope<'a>,
     pub(super) names: &'a Names,
-    /// Name of the field with the ids.
+    /// Name of the id field.
     pub(super) id: &'a str,
 }
 
@@ -67,7 +67,7 @@ impl<'de> Visitor<'de> for Rows<'_> {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Row<'a> {
     pub(super) rows: Rows<'a>,
-    /// Its place among those that are read with it.
+    /// The row's index in its batch.
     pub(super) row_idx: usize,
 }
 
@@ -152,7 +152,7 @@ impl Visitor<'_> for Key<'_> {
 
 /// Reads an id: an integer, `1.0` included, or text. Its kind and range are checked against the schema later.
 ///
-/// Errors: 422 for another shape; 400 for text with half of a surrogate pair, which would make several ids one.
+/// Errors: 422 for a wrong shape; 400 for a lone surrogate, since replacing it could make distinct ids collide.
 #[derive(Debug, Clone, Copy)]
 struct Id<'a>(&'a Scope<'a>);
 
@@ -180,7 +180,7 @@ impl<'de> DeserializeSeed<'de> for Id<'_> {
     }
 }
 
-/// Reads a list of values of one column, or of ids where `ids`; `None` for null.
+/// Reads the values of a column, or ids if `ids` is set; `None` for null.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Cells<'a> {
     pub(super) scope: &'a Scope<'a>,
@@ -252,7 +252,7 @@ impl<'de> Visitor<'de> for Columns<'_> {
         let mut columns = Vec::new();
         while let Some(name) = map.next_key_seed(Key {
             rows: self.0,
-            // No row's number: a request with both forms is refused for that, not for a name twice.
+            // Not a real row index, so a request with both rows and columns is not misreported as a duplicate field.
             row_idx: usize::MAX - 1,
         })? {
             let cells = Cells {
@@ -275,7 +275,7 @@ impl<'de> Visitor<'de> for Columns<'_> {
     }
 }
 
-/// The ids. Errors: `InvalidRequest` without them or where a column is longer or shorter than they are.
+/// Returns the ids. Errors: `InvalidRequest` if they are missing or a column differs in length.
 fn whole(ids: Option<Vec<RawValue>>, columns: &[(Name, Vec<RawValue>)]) -> Result<Vec<RawValue>> {
     let ids = ids.ok_or_else(|| Error::invalid("missing column `id`"))?;
     let differs = |(_, column): &&(Name, Vec<RawValue>)| column.len() != ids.len();
@@ -289,13 +289,13 @@ fn whole(ids: Option<Vec<RawValue>>, columns: &[(Name, Vec<RawValue>)]) -> Resul
     }
 }
 
-/// Memory of this many documents of this many attributes, without their values.
+/// Heap size of the documents, excluding their values.
 fn documents_room(n_documents: usize, n_attributes: usize) -> usize {
     let attributes = room::<(Name, RawValue)>(n_attributes);
     room::<Document>(n_documents).saturating_add(n_documents.saturating_mul(attributes))
 }
 
-/// Turns columns as long as the ids into documents.
+/// Transposes equal-length columns into documents.
 fn transpose(ids: Vec<RawValue>, columns: Vec<(Name, Vec<RawValue>)>) -> Vec<Document> {
     let mut documents: Vec<Document> = ids
         .into_iter()

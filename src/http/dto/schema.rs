@@ -1,4 +1,4 @@
-//! The schema language of requests: a type by name, or an object of a type and its options.
+//! Schema syntax in requests: a type name, or an object with a type and options.
 
 use serde_json::{Map, Value};
 
@@ -48,7 +48,7 @@ pub(in crate::http) const OPTIONS: [Field; 10] = [
 
 /// Parses a map of attributes; `at` is the map's own path, empty for a whole body.
 ///
-/// Errors: `Malformed` for wrong shapes and unknown types, `InvalidRequest` for what this version lacks.
+/// Errors: `Malformed` for wrong shapes and unknown types, `InvalidRequest` for unsupported features.
 pub(super) fn parse_schema(at: &str, value: &Value) -> Result<SchemaSpec> {
     let Value::Object(fields) = value else {
         return Err(wrong_type(at, value, "a map"));
@@ -120,7 +120,7 @@ fn parse_id_kind(path: &str, config: &Value) -> Result<IdKind> {
 fn parse_attribute(path: &str, config: &Value) -> Result<AttributeSpec> {
     match config {
         Value::String(name) => Ok(AttributeSpec {
-            // The bare type resets what can be asked of its text.
+            // A bare type name resets the text search options.
             regex: Some(false),
             glob: Some(false),
             fuzzy: Some(false),
@@ -154,8 +154,7 @@ fn parse_options(path: &str, options: &Map<String, Value>) -> Result<AttributeSp
     })
 }
 
-/// Whether it is `{"drop": true}`. Errors: `Malformed` for other than a boolean, `InvalidRequest` beside
-/// other options.
+/// Whether `config` is `{"drop": true}`. Errors: `Malformed` for a non-boolean, `InvalidRequest` if combined with other options.
 fn is_drop(path: &str, config: &Value) -> Result<bool> {
     let Value::Object(options) = config else {
         return Ok(false);
@@ -178,7 +177,7 @@ fn type_name<'a>(path: &str, options: &'a Map<String, Value>) -> Result<&'a str>
     }
 }
 
-/// Refuses options that nobody knows, and by name those that a later version will.
+/// Rejects unknown and unsupported options.
 fn check_options(path: &str, options: &Map<String, Value>, is_vector: bool) -> Result<()> {
     for (name, value) in options {
         let off = matches!(value, Value::Null | Value::Bool(false));
@@ -249,8 +248,8 @@ fn parse_ann(
     Ok(metric)
 }
 
-/// Whether `sparse_knn` is there. Errors: `InvalidRequest` for a type that is no sparse vector, `Malformed` for
-/// another shape or another metric than the dot product.
+/// Whether `sparse_knn` is set. Errors: `InvalidRequest` for a non-sparse type, `Malformed` for a wrong shape or a metric other
+/// than dot product.
 fn parse_sparse(path: &str, kind: AttributeType, sparse: Option<&Value>) -> Result<bool> {
     let at = format!("{path}.sparse_knn");
     let options = match sparse {

@@ -1,4 +1,4 @@
-//! Rank expressions: scores made of filters, attributes and each other.
+//! Rank expressions: scores composed of filters, attributes and subexpressions.
 
 use serde_json::{Map, Value};
 
@@ -9,7 +9,7 @@ use crate::filter;
 use crate::query::request::{Curve, ScoreExpr};
 use crate::types::limits;
 
-/// First elements that make an expression of others, or of an attribute.
+/// Functions over subexpressions or an attribute.
 const FUNCTIONS: [&str; 7] = [
     "Sum",
     "Max",
@@ -36,7 +36,7 @@ const UNITS: [(&str, f64); 6] = [
     ("w", 604_800_000.0),
 ];
 
-/// Whether an array is a rank expression, as far as its first two elements tell.
+/// Whether an array is a rank expression, judging by its first two elements.
 pub(super) fn is_score(parts: &[Value]) -> bool {
     match parts {
         [Value::String(_), Value::String(how), ..] if how == SPARSE || how == TEXT => true,
@@ -48,8 +48,7 @@ pub(super) fn is_score(parts: &[Value]) -> bool {
 
 /// Parses a rank expression found at `at`.
 ///
-/// Errors: `Malformed` for unknown forms, `InvalidRequest` for numbers out of range and beyond the limits of depth
-/// and size, and as of filters.
+/// Errors: `Malformed` for unknown forms; `InvalidRequest` for numbers out of range or excessive depth or size; any filter error.
 pub(super) fn parse_score(at: &str, value: &Value) -> Result<ScoreExpr> {
     let mut parser = Parser { at, clauses: 0 };
     parser.expr(value, 1)
@@ -232,7 +231,7 @@ impl Parser<'_> {
         })
     }
 
-    /// Milliseconds of a duration such as `6h`.
+    /// Parses a duration such as `6h` into milliseconds.
     fn duration(&self, text: &str) -> Result<f64> {
         let found = UNITS.iter().find_map(|(unit, ms)| {
             let number = text.strip_suffix(unit)?;

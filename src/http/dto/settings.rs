@@ -1,4 +1,4 @@
-//! Changes of a namespace's metadata: `read_only` and `pinning`.
+//! Namespace metadata updates: `read_only` and `pinning`.
 
 use serde_json::Value;
 
@@ -8,7 +8,7 @@ use crate::error::Result;
 use crate::runtime::Meter;
 use crate::types::settings::{Pinning, SettingsChange};
 
-/// The fields of an update of metadata.
+/// The fields of a metadata update.
 pub(in crate::http) const FIELDS: [Field; 2] = [
     field("read_only", Shape::Flag, "Whether writes are refused."),
     field(
@@ -19,11 +19,10 @@ pub(in crate::http) const FIELDS: [Field; 2] = [
 ];
 const PINNING_FIELDS: [&str; 1] = ["replicas"];
 
-/// Replicas where pinning does not say how many.
+/// Default replica count for pinning.
 const REPLICAS: u32 = 1;
 
-/// Parses the body of an update of metadata. Errors: `Malformed` for wrong shapes; `InvalidRequest` for fields
-/// that are not known and for no replicas.
+/// Parses a metadata update. Errors: `Malformed` for wrong shapes; `InvalidRequest` for unknown fields or zero replicas.
 pub(in crate::http) fn parse_settings(body: &[u8], meter: &Meter) -> Result<SettingsChange> {
     let mut change = SettingsChange::default();
     for (name, value) in parse_object(body, meter)? {

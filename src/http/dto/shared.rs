@@ -1,4 +1,4 @@
-//! Fields that a query has alone, and several queries in one request have together.
+//! Top-level fields common to single-query and multi-query requests.
 
 use super::fields::{Field, Shape, field};
 

@@ -1,4 +1,4 @@
-//! Values of documents straight from JSON: number lists stay flat, because most of them are vectors.
+//! Deserializes attribute values. Number lists stay flat, because most are vectors.
 
 use std::borrow::Cow;
 use std::cell::RefCell;
@@ -18,11 +18,11 @@ use crate::types::{RowMap, limits, schema};
 /// A name shared among rows.
 pub(super) type Name = Arc<str>;
 
-/// Memory of a shared text beyond its bytes: two counts, and the allocation.
+/// Overhead of an `Arc<str>`: two reference counts and the allocation.
 const SHARED_TEXT_BYTES: usize = 2 * size_of::<usize>() + HEAP_BYTES;
 
-/// Reads one value, counting its memory. Its text is cut out first: number by number, serde takes twice as
-/// long for a vector.
+/// Reads one value and charges for its memory. Slices out the raw JSON first, since serde takes twice as long to parse a vector
+/// element by element.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct AnyRaw<'a>(pub(super) &'a Scope<'a>);
 
@@ -48,24 +48,24 @@ impl AnyRaw<'_> {
                 None => scope.refund::<f64>(n_numbers),
             }
         }
-        // A vector as base64, most often.
+        // Usually a base64 vector.
         if let Some(plain) = unescaped(text) {
             scope.charge(plain.len() + SHARED_TEXT_BYTES)?;
             return Ok(RawValue::String(plain.into()));
         }
         let mut reader = serde_json::Deserializer::from_str(text);
-        // Where the text is broken, reading the whole body once more tells the place.
+        // On a syntax error, reparsing the whole body recovers the position.
         Plain(scope).deserialize(&mut reader).map_err(E::custom)
     }
 }
 
-/// What a string says whose text has no escapes.
+/// The content of a JSON string, if it has no escapes.
 fn unescaped(text: &str) -> Option<&str> {
     let plain = text.strip_prefix('"')?.strip_suffix('"')?;
     (!plain.as_bytes().contains(&b'\\')).then_some(plain)
 }
 
-/// Reads one value number by number.
+/// The general parser: reads a value element by element.
 #[derive(Debug, Clone, Copy)]
 struct Plain<'a>(&'a Scope<'a>);
 
@@ -137,7 +137,7 @@ impl<'de> Visitor<'de> for Plain<'_> {
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> std::result::Result<RawValue, A::Error> {
         let scope = self.0;
         let mut entries = Vec::new();
-        // One more than a sparse vector has says as much as all of them.
+        // One entry over the sparse vector limit is enough to reject it later.
         while entries.len() <= limits::SPARSE_ENTRIES_MAX {
             let Some(name) = map.next_key::<Cow<'de, str>>()? else {
                 scope.seal(&mut entries);
@@ -171,7 +171,7 @@ fn exact(value: &RawValue) -> Option<(f64, bool)> {
     }
 }
 
-/// Goes on with a list that turned out not to be numbers only.
+/// Continues a list that turned out to contain more than numbers.
 fn mixed<'de, A: SeqAccess<'de>>(
     plain: Plain<'_>,
     numbers: Vec<f64>,
@@ -197,21 +197,21 @@ fn mixed<'de, A: SeqAccess<'de>>(
     Ok(RawValue::Array(values))
 }
 
-/// The attribute names of one request, each allocated and checked once, and the row that used it last.
+/// Interner for a request's attribute names. Validates each once and tracks the last row that used it.
 #[derive(Debug, Default)]
 pub(super) struct Names {
     known: RefCell<RowMap<Name, (Name, usize)>>,
 }
 
 impl Names {
-    /// How many names are known.
+    /// The number of interned names.
     pub(super) fn len(&self) -> usize {
         self.known.borrow().len()
     }
 
     /// Looks up or adds a name.
     ///
-    /// Errors: `InvalidRequest` for an illegal name, over the limit of names, or twice in row `row_idx`.
+    /// Errors: `InvalidRequest` for an illegal name, too many names, or a duplicate in row `row_idx`.
     pub(super) fn intern(&self, name: &str, row_idx: usize) -> Result<Name> {
         let mut known = self.known.borrow_mut();
         if let Some((shared, last_row)) = known.get_mut(name) {

@@ -106,7 +106,7 @@ pub(in crate::http) const FIELDS: [Field; 17] = [
     field("disable_backpressure", Shape::Flag, "No effect."),
 ];
 
-/// What the API has and this version refuses by name.
+/// API fields that this version rejects as unsupported.
 const LATER: [&str; 5] = [
     "copy_from_namespace",
     "branch_from_namespace",
@@ -119,12 +119,11 @@ type Parsed<T, E> = std::result::Result<T, E>;
 
 /// Parses the body of a write.
 ///
-/// Rows never become a tree of JSON values: a vector's numbers go where they will stay. Errors:
-/// `InvalidRequest` if it is not JSON, makes no sense or asks for what this version lacks, `Malformed` if
-/// its shape is wrong, what `meter` says where there is no memory for it.
+/// Rows bypass the JSON tree, so vectors are parsed into their final buffers. Errors: `InvalidRequest` for invalid JSON, invalid
+/// values or unsupported features; `Malformed` for a wrong shape; the meter's error if memory is short.
 pub(in crate::http) fn parse_write(body: &[u8], meter: &Meter) -> Result<WriteBatch> {
     let scope = Scope::new(meter);
-    // Each operation counts its rows by itself, and tells a name twice in a row by their number.
+    // Separate interners: duplicate names are detected by row index, which restarts for each operation.
     let (upserted, patched) = (Names::default(), Names::default());
     let rows = |names| Rows {
         scope: &scope,
@@ -150,7 +149,7 @@ struct Fields {
     patch_allow_partial: bool,
 }
 
-/// What is wrong only once all fields are known.
+/// Validates constraints across fields.
 fn check(fields: Fields, body_bytes: usize) -> Result<WriteBatch> {
     let mut batch = fields.batch;
     let upserts = one_form("upsert", fields.upsert_rows, fields.upsert_columns)?;
@@ -315,7 +314,7 @@ fn set_small(fields: &mut Fields, name: &str, value: &Value) -> Result<()> {
         "patch_by_filter_allow_partial" => fields.patch_allow_partial = boolean(name, value)?,
         "create_namespace" => batch.create_namespace = Some(boolean(name, value)?),
         "return_affected_ids" => batch.return_affected_ids = boolean(name, value)?,
-        // Only accepted: writes are slowed down by the size of the tail, whatever the caller wishes.
+        // Accepted and ignored: backpressure from the size of the tail always applies.
         "disable_backpressure" => drop(boolean(name, value)?),
         "encryption" if *value == serde_json::json!({"mode": "default"}) => {}
         "copy_from_namespace" | "branch_from_namespace" => return Err(Error::not_supported(name)),

@@ -1,4 +1,4 @@
-//! The answer to a write.
+//! The response to a write.
 
 use serde::Serialize;
 
@@ -17,7 +17,7 @@ struct WriteReply<'a> {
     rows_patched: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     rows_deleted: Option<u64>,
-    /// Only said where it is so.
+    /// Omitted when false.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     rows_remaining: bool,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -49,10 +49,9 @@ struct WritePerformance {
     server_total_ms: u64,
 }
 
-/// Encodes the answer to a write. `conditional`: whether documents were asked for it, which counts as
-/// a query.
+/// Encodes a write response. `conditional`: whether the write read existing documents, which is billed as a query.
 ///
-/// Errors: `Internal` if JSON cannot hold it, which its types exclude.
+/// Errors: `Internal` if serialization fails, which the types rule out.
 pub(in crate::http) fn encode_write(
     outcome: &WriteOutcome,
     conditional: bool,
@@ -85,7 +84,7 @@ pub(in crate::http) fn encode_write(
     })
 }
 
-/// Says what was done: `documents upserted, patched and deleted`.
+/// Summarizes the write: `documents upserted, patched and deleted`.
 fn message(counts: [Option<u64>; 3]) -> String {
     let done = counts.into_iter().zip(["upserted", "patched", "deleted"]);
     let done: Vec<&str> = done

@@ -1,4 +1,4 @@
-//! Bulk loads: what their address may say, the formats of their body, and their answer.
+//! Bulk loads: query parameters, body formats and response.
 
 use serde_json::{Value, json};
 
@@ -9,7 +9,7 @@ const FORMATS: [&str; 9] = [
     "ndjson", "json", "csv", "tsv", "parquet", "arrow", "feather", "npy", "fvecs",
 ];
 
-/// Parameters of the address.
+/// The query parameters.
 pub(super) fn parameters() -> Vec<Value> {
     let text = json!({"type": "string"});
     let flag = json!({"type": "boolean"});
@@ -45,7 +45,7 @@ pub(super) fn body() -> Value {
     }})
 }
 
-/// The answer: what was loaded, or with `dry_run` what would be.
+/// The response: a load report, or a preview with `dry_run`.
 pub(super) fn reply(count: &Value, text: &Value) -> Value {
     let texts = json!({"type": "array", "items": text});
     let failure = exactly(&json!({"line": count, "error": text}), &[]);

@@ -1,7 +1,6 @@
-//! The API's description, `/openapi.json`: made from the fields that the parsers know, the routes, and the shapes of
-//! answers in `replies.rs`.
+//! The OpenAPI document, `/openapi.json`, built from the parsers' fields, the routes and the response schemas in `replies.rs`.
 //!
-//! Must not know: the engine. A test holds that a copy is checked in, and another that answers are as described.
+//! Must not know: the engine. Tests verify that the checked-in copy is current and that responses conform to it.
 
 mod bulk;
 mod paths;
@@ -23,7 +22,7 @@ pub(super) async fn serve() -> Response {
     ([(header::CONTENT_TYPE, "application/json")], text.as_str()).into_response()
 }
 
-/// The description.
+/// Builds the OpenAPI document.
 pub(super) fn document() -> Value {
     let mut components = requests::components();
     components.extend(replies::components());
@@ -43,7 +42,7 @@ pub(super) fn document() -> Value {
     })
 }
 
-/// An object of these fields and no others; null is as good as absent.
+/// An object with only these fields; null is equivalent to absent.
 fn object(fields: &[Field], about: &str) -> Value {
     let mut properties = Map::new();
     let mut needed = Vec::new();

@@ -1,4 +1,4 @@
-//! The routes that are served, and what they take and give.
+//! The implemented routes, with their requests and responses.
 
 use serde_json::{Map, Value, json};
 
@@ -9,16 +9,16 @@ use crate::http::{
     READYZ, RECALL, SCHEMA, STATS, UNDELETE, WARM, WARM_CACHE,
 };
 
-/// One method of one path.
+/// A method on a path.
 struct Operation {
     method: &'static str,
     path: &'static str,
     id: &'static str,
     about: &'static str,
-    /// Components a body may be of; none takes no body.
+    /// Components accepted as the request body; empty if there is no body.
     body: &'static [&'static str],
     status: &'static str,
-    /// The component of the answer; `None` is other than JSON, or free.
+    /// The response component; `None` for a free-form or non-JSON response.
     reply: Option<&'static str>,
 }
 

@@ -1,4 +1,4 @@
-//! Components that answers are made of.
+//! Response schemas.
 
 use serde_json::{Map, Value, json};
 

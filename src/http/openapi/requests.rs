@@ -1,4 +1,4 @@
-//! Components that requests are made of.
+//! Request schemas.
 
 use serde_json::{Map, Value, json};
 

@@ -1,4 +1,4 @@
-//! The memory that a parsed body is counted as is never less than what it takes.
+//! The memory charged for a parsed body is never less than its actual size.
 
 use std::mem::size_of;
 
@@ -13,7 +13,7 @@ use crate::http::dto::write::parse_write;
 use crate::runtime::{MemoryBudget, Meter};
 use crate::types::document::{Document, RawValue, WriteBatch};
 
-/// Bytes on the heap of a batch.
+/// Heap size of a batch.
 fn of_batch(batch: &WriteBatch) -> usize {
     let documents = room::<Document>(batch.upserts.capacity());
     let values: usize = batch.upserts.iter().map(of_document).sum();
@@ -39,7 +39,7 @@ fn of_value(value: &RawValue) -> usize {
     }
 }
 
-/// Bytes on the heap of a tree, where maps are taken to have the fewest nodes they can.
+/// Heap size of a JSON tree, assuming fully packed map nodes.
 fn of_tree(value: &Value) -> usize {
     match value {
         Value::String(text) => room::<u8>(text.capacity()),
@@ -61,7 +61,7 @@ fn many(part: &str, n: usize) -> String {
     vec![part; n].join(",")
 }
 
-/// Bodies of writes: those of every day, then those made to take much memory for few bytes.
+/// Write bodies: typical ones, then ones crafted to expand when parsed.
 fn writes() -> Vec<String> {
     let vector: Vec<String> = (0..256).map(|n| format!("0.{:06}", n * 3_907)).collect();
     let row = format!(
@@ -151,7 +151,7 @@ fn tree_parsed_takes_no_more_memory_than_was_counted() {
     }
 }
 
-/// Bodies that would take far more memory than their bytes, for each kind of request.
+/// Asserts that `parse` rejects bodies that would expand far beyond their size.
 fn refused(parse: impl Fn(&[u8], &Meter) -> crate::error::Result<()>, bodies: &[String]) {
     const LIMIT: u64 = 1 << 20;
     for body in bodies {
@@ -211,7 +211,7 @@ fn body_that_grows_beyond_its_memory_is_too_large() {
         &trees,
     );
 
-    // Refused for its columns before anything is made of them: 100 MB of rows were in this.
+    // Mismatched columns are rejected before transposing, which would allocate 100 MB of rows.
     let short = format!(
         r#"{{"upsert_columns":{{"id":[{}],{}}}}}"#,
         many("1", 2_000),
@@ -262,7 +262,7 @@ fn body_nested_too_deep_is_refused_wherever_it_is() {
 
 #[test]
 fn copy_of_a_body_with_half_a_surrogate_pair_is_counted_while_it_is_read() {
-    // Nothing else of it takes memory.
+    // Nothing else in the body allocates.
     let row = r#"{"upsert_rows":[{"id":1,"t":"\ud83d"}]"#;
     let body = format!("{row}{}}}", " ".repeat(1 << 20));
     refused(|body, meter| parse_write(body, meter).map(drop), &[body]);

@@ -1,4 +1,4 @@
-//! What bodies are refused and how, what their memory is counted as, and answers to the byte.
+//! Tests of request validation, memory accounting and exact response bytes.
 
 mod aggregate;
 mod encode;
@@ -15,7 +15,7 @@ use crate::query::request::{Ask, Query};
 use crate::runtime::{MemoryBudget, Meter};
 use crate::types::document::{SchemaSpec, WriteBatch};
 
-/// A count that no body of these tests reaches the end of.
+/// A meter that no test body can exhaust.
 pub(super) fn meter() -> Meter {
     const MUCH: u64 = 1 << 40;
     Meter::new(MemoryBudget::new("tests", MUCH, 0), 0, MUCH)

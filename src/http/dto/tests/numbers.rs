@@ -1,4 +1,4 @@
-//! Numbers mean what was written, in lists and alone; lists read at once as those read number by number.
+//! Numbers parse exactly, alone and in lists, and the fast path agrees with the general parser.
 
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -7,7 +7,7 @@ use super::parse_write;
 use crate::http::dto::numbers::{count, read};
 use crate::types::document::RawValue;
 
-/// Texts that a reader which multiplies by powers of ten gets wrong in the last place, and edges.
+/// Edge cases, and literals that a naive parser rounds incorrectly by scaling with powers of ten.
 const EXACT: &[&str] = &[
     "130.65331632653061",
     "18.916268423199654",

@@ -6,7 +6,7 @@ use crate::http::error::Problem;
 use crate::types::document::RawValue;
 use crate::types::{AttributeType, DistanceMetric, VectorElement};
 
-/// A body, the status its refusal has, and what the message must contain.
+/// A body, the expected error status and a substring of the message.
 pub(super) type Case<'a> = (&'a str, u16, &'a str);
 
 pub(super) fn check(cases: &[Case<'_>], parse: impl Fn(&[u8]) -> Result<(), Error>) {

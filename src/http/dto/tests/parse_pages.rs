@@ -10,7 +10,7 @@ fn parse(body: &str) -> Result<QueryBody> {
     query::parse_query(body.as_bytes(), &meter())
 }
 
-/// A cursor of the question that a body asks, as text.
+/// Encodes a cursor for the query in `body`.
 fn text_for(body: &str, cursor: &Cursor) -> String {
     let body = parse(body).expect("a first page");
     cursor.to_text(body.form.pages_of.expect("pages are asked for"))
@@ -32,7 +32,7 @@ fn cursor_and_state_of_the_past_become_typed() {
         assert_eq!(asked.asks[0].paging(), &Paging::First);
         assert_eq!(asked.as_of, None);
         let text = text_for(&first, &cursor);
-        // What comes back may change, what it is of may not.
+        // The limit and returned attributes may change between pages; the query may not.
         let next = format!(r#"{{{fields},"limit":5,"cursor":"{text}"}}"#);
         let body = parse(&next).expect("a next page");
         let place = Paging::After(cursor.place.clone());
