@@ -1,9 +1,9 @@
-//! Filters, orders and groups over 1,000,000 documents of 8 attributes, warm, beside DuckDB over the very same Parquet files.
+//! Warm filter, sort and group-by queries over 1,000,000 documents of 8 attributes, against DuckDB on the same Parquet files.
 //!
-//! A server process on a local directory takes the documents over HTTP and flushes them; DuckDB (in a Python process, as many
-//! threads as the machine has) reads the segments' files. Questions alternate in rounds, and both must answer the same.
-//! CPU time is all threads of the process. `ELACSYM_TEST_PEER_PYTHON` names a Python that has DuckDB (`benches/run` makes
-//! one). No question is asked twice, so that no answer is remembered. Linux only: elsewhere it says so.
+//! A server process on a local directory ingests the documents over HTTP and flushes them; DuckDB (in a Python process, on all
+//! cores) reads the segment files. The two alternate in rounds and must return the same results. CPU time covers all threads of
+//! the process. `ELACSYM_TEST_PEER_PYTHON` names a Python with DuckDB (`benches/run` creates one). No query is repeated, so no
+//! result is cached. Linux only; prints a notice elsewhere.
 
 // Timing, real processes and plain sockets are what this bench is about.
 #![allow(clippy::disallowed_methods)]
@@ -28,14 +28,14 @@ const PASSAGES: &str = "passages";
 const PASSAGES_ROWS: u64 = 100_000;
 const DIMS: usize = 768;
 
-/// The same question twice, and what the two answers must have in common.
+/// A query in both dialects, with the conversion that makes the results comparable.
 struct Question {
     name: &'static str,
     namespace: &'static str,
-    /// The n-th form of it, in JSON and in SQL.
+    /// Builds the n-th variant, in JSON and in SQL.
     asked: fn(u64) -> Value,
     sql: fn(u64) -> String,
-    /// The answer of the server in the form of rows.
+    /// Converts the server's response to rows.
     rows: fn(&Value) -> Vec<Vec<Value>>,
 }
 
@@ -242,7 +242,7 @@ fn compare(question: &Question, server: &Server, client: &mut Client, peer: &mut
     println!("{line}");
 }
 
-/// Median, least and most; sorts them.
+/// Sorts the samples and formats their median, minimum and maximum.
 fn text(spent: &mut [f64]) -> String {
     spent.sort_by(f64::total_cmp);
     let (least, most) = (spent[0], spent[spent.len() - 1]);
@@ -286,7 +286,7 @@ fn load_catalogue(client: &mut Client) {
     flush(client, CATALOGUE);
 }
 
-/// Vectors, each in one of 1,000 parts.
+/// Loads vectors, each in one of 1,000 parts.
 fn load_passages(client: &mut Client) {
     for first in (0..PASSAGES_ROWS).step_by(1_000) {
         let ids: Vec<u64> = (first..first + 1_000).collect();
@@ -341,7 +341,7 @@ struct DuckDb {
 }
 
 impl DuckDb {
-    /// Starts it over files; without a Python that has it, says so.
+    /// Starts DuckDB on `files`; prints a notice if it is not installed.
     fn start(files: &[PathBuf]) -> Option<Self> {
         let Ok(python) = std::env::var("ELACSYM_TEST_PEER_PYTHON") else {
             println!("SKIPPED duckdb: ELACSYM_TEST_PEER_PYTHON unset");
@@ -364,7 +364,7 @@ impl DuckDb {
         })
     }
 
-    /// The rows of the last answer, and milliseconds of CPU that one took.
+    /// Returns the rows of the last result and the CPU time per query in milliseconds.
     fn ask(&mut self, questions: &[String]) -> (Vec<Vec<Value>>, f64) {
         writeln!(self.questions, "{}", json!(questions)).expect("the peer reads");
         let mut line = String::new();
@@ -379,7 +379,7 @@ impl DuckDb {
 
 impl Drop for DuckDb {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // The process may have exited already.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

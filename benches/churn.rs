@@ -1,9 +1,9 @@
-//! A million documents in batches of a thousand, of which three in ten replace others and one in ten is deleted later:
-//! what merges and garbage cost, and what they leave.
+//! Cost and space overhead of compaction and garbage collection: a million documents in batches of a thousand, with 30%
+//! overwrites and 10% later deletes.
 //!
-//! A server process on a local directory takes the batches over HTTP and flushes, merges and collects by itself. Answers are
-//! compared with a plain map's before, during and after. Then the same documents are loaded into a namespace that
-//! never saw another, to compare the bytes; and queries are timed while that is merged and while nothing goes on.
+//! A server process on a local directory ingests the batches over HTTP and flushes, merges and collects in the background.
+//! Results are checked against a plain map before, during and after. The same documents are then loaded into a fresh namespace
+//! to compare sizes, and queries are timed both during its merge and when idle.
 
 // Timing, real processes and plain sockets are what this bench is about.
 #![allow(clippy::disallowed_methods)]
@@ -29,7 +29,7 @@ const CHURNED: &str = "churned";
 const FRESH: &str = "fresh";
 const SETTLED: Duration = Duration::from_secs(300);
 
-/// Small tails, so that there are many segments; nothing is kept of the past.
+/// Small tails, to produce many segments; no history retention.
 const SETTINGS: [&str; 4] = [
     "flush.bytes=4194304",
     "retention.history_ms=0",
@@ -126,7 +126,7 @@ fn main() {
     );
 }
 
-/// One batch; gives how many rows it sent.
+/// Writes one batch and returns its row count.
 fn churn(
     client: &mut Client,
     documents: &mut BTreeMap<u64, Document>,
@@ -276,7 +276,7 @@ fn post(client: &mut Client, namespace: &str, operation: &str) {
     client.ask(&request("POST", &path, ""));
 }
 
-/// Waits until no file comes or goes any more.
+/// Waits until the set of files stops changing.
 fn settle(folder: &Path) -> Duration {
     let began = Instant::now();
     let look = || [".parquet", ".idx", ".dvs"].map(|end| files(folder, end));
@@ -292,7 +292,7 @@ fn settle(folder: &Path) -> Duration {
     since - began
 }
 
-/// Collects by the command, twice; gives how many orphans a check finds then.
+/// Collects garbage twice through the CLI; returns the number of orphans a check then finds.
 fn collect_twice(folder: &Path) -> usize {
     let url = format!("file://{}", folder.join("bucket").display());
     let run = |command: &str| {
@@ -312,7 +312,7 @@ fn collect_twice(folder: &Path) -> usize {
         .count()
 }
 
-/// How many files end so, and their bytes.
+/// Count and total size of the files with this suffix.
 fn files(folder: &Path, end: &str) -> (u64, u64) {
     let mut folders = vec![folder.join("bucket")];
     let mut found = (0, 0);
@@ -340,11 +340,11 @@ fn metrics(client: &mut Client) -> BTreeMap<String, f64> {
         .collect()
 }
 
-/// What a query took that was asked again and again.
+/// Timings of a repeated query.
 struct Taken {
     p50_ms: f64,
     p95_ms: f64,
-    /// Of the threads that compute for queries alone.
+    /// CPU time of the query threads only.
     cpu_ms: f64,
 }
 
@@ -355,7 +355,7 @@ impl std::fmt::Display for Taken {
     }
 }
 
-/// CPU time so far of the server's threads that compute for queries.
+/// Cumulative CPU time of the server's query threads.
 fn query_cpu(server: &Server) -> Option<Duration> {
     let tasks = std::fs::read_dir(format!("/proc/{}/task", server.child.id())).ok()?;
     let mut total = Duration::ZERO;
@@ -369,7 +369,7 @@ fn query_cpu(server: &Server) -> Option<Duration> {
     Some(total)
 }
 
-/// Asks while something goes on.
+/// Times queries while `work` runs.
 fn taken_while(server: &Server, work: impl FnOnce(&mut Client) + Send) -> Taken {
     let cpu_before = query_cpu(server).unwrap_or_default();
     let over = AtomicBool::new(false);

@@ -1,10 +1,10 @@
-//! What do reads and writes take on a store behind a network, where a GET takes 60 ms and a PUT 100 ms?
+//! Read and write latency on a remote store where a GET takes 60 ms and a PUT 100 ms.
 //!
 //!     cargo bench --bench cold -- [ROWS]          default 100,000
 //!
-//! Makes a namespace of vectors of 128 dimensions, texts and numbers in a folder, then asks it through a store that takes its
-//! time: each cold query on an engine that knows nothing, each warm one again on the same. `ELACSYM_TEST_BENCH_DIR` names the
-//! folder to work in (default: the working folder).
+//! Builds a namespace of 128-dimensional vectors, texts and numbers in a directory, then queries it with injected latency: each
+//! cold query on a fresh engine, each warm one again on the same. `ELACSYM_TEST_BENCH_DIR` names the directory to work in
+//! (default: the current one).
 
 // Timing and a real folder are what this bench is about.
 #![allow(clippy::disallowed_methods)]
@@ -36,7 +36,7 @@ use elacsym::telemetry::Metrics;
 use serde_json::{Value, json};
 use tower::ServiceExt;
 
-/// As the binary has it.
+/// The same allocator as the server binary.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -44,7 +44,7 @@ const GET_MS: u64 = 60;
 const PUT_MS: u64 = 100;
 const DIMS: usize = 128;
 const BATCH: u64 = 10_000;
-/// Engines that each kind of query is asked of, one after the other.
+/// Fresh engines per kind of query, run sequentially.
 const ROUNDS: u64 = 15;
 const QUERY: &str = "/v2/namespaces/bench/query";
 
@@ -67,7 +67,7 @@ fn main() {
     });
 }
 
-/// The interface of an engine that knows nothing yet.
+/// The router of a cold engine.
 fn server(bucket: &Arc<dyn Bucket>) -> Router {
     let world = World {
         bucket: Arc::new(Counting::new(Arc::clone(bucket))),
@@ -123,7 +123,7 @@ fn vector(id: u64) -> String {
     STANDARD.encode(bytes.collect::<Vec<u8>>())
 }
 
-/// Twelve words, of which low ones are common.
+/// Twelve words, skewed towards low-numbered ones.
 fn text(id: u64) -> String {
     let word = |at| {
         let drawn = chance(id * 37 + at);
@@ -152,7 +152,7 @@ async fn fill(app: &Router, rows: u64) {
     ask(app, "/v1/namespaces/bench/compact", &json!({})).await;
 }
 
-/// The middle of some times.
+/// The median of `times`.
 fn median(mut times: Vec<f64>) -> f64 {
     times.sort_by(f64::total_cmp);
     times[times.len() / 2]
@@ -164,7 +164,7 @@ async fn timed(app: &Router, path: &str, body: &Value) -> (f64, Value) {
     (began.elapsed().as_secs_f64() * 1_000.0, answer)
 }
 
-/// The body of a query for something near a row.
+/// Builds the body of a query that targets a row.
 type Ask = fn(u64) -> Value;
 
 async fn read(bucket: &Arc<dyn Bucket>, rows: u64) {

@@ -1,12 +1,11 @@
-//! How near does exact top-10 over 100,000 x 128 `f32` come to merely reading the same bytes?
+//! Exact top-10 search over 100,000 x 128 `f32`, compared with just reading the same bytes.
 //!
-//! Both run in this process on the same rows, 51.2 MB, more than most last-level caches hold. Besides
-//! the criterion report it prints read time over search time per metric, on one thread and on two:
-//! at 1.00 arithmetic adds nothing. Reading leaves the fetching ahead to the hardware, the kernels ask
-//! for it themselves, so that the ratio may pass 1.
+//! Both run in this process on the same rows, 51.2 MB, more than most last-level caches hold. Besides the criterion report,
+//! prints read time over search time per metric, on one thread and on two: at 1.00 the arithmetic is free. The read relies on
+//! hardware prefetching while the kernels prefetch explicitly, so the ratio may exceed 1.
 //!
-//! And how much faster than plain Rust does each instruction set go through codes? Those rows lie in the nearest
-//! caches. Printed as well: an instruction that the compiler calls instead of using it costs a factor of ten.
+//! Also prints each instruction set's speedup over scalar Rust on cache-resident codes: an intrinsic that the compiler fails to
+//! inline costs a factor of ten.
 
 // Timing is what a bench is for.
 #![allow(clippy::disallowed_methods)]
@@ -23,12 +22,12 @@ use elacsym::vector::{PreparedQuery, TopK, kernel};
 const ROWS: usize = 100_000;
 const DIMS: usize = 128;
 const K: usize = 10;
-/// Rows per batch of distances: the distances stay in the nearest cache.
+/// Rows per batch, so that the distances stay in the L1 cache.
 const BATCH_ROWS: usize = 1_024;
 /// Runs per side of the printed ratio; the median of each side counts.
 const RATIO_RUNS: usize = 31;
 
-/// Numbers evenly spread over -1 to 1 from a fixed seed (splitmix64).
+/// Uniform numbers from -1 to 1, from a fixed seed (splitmix64).
 fn numbers(seed: u64, n: usize) -> Vec<f32> {
     let mut state = seed;
     let mut next = || {
@@ -59,7 +58,7 @@ fn search(query: &PreparedQuery, rows: &[f32], row_idx_first: u64) -> TopK<u64> 
     topk
 }
 
-/// Reads every component into enough independent sums that only memory can hold it up.
+/// Sums every component, with enough independent accumulators to be memory-bound.
 fn read(rows: &[f32]) -> u64 {
     let (blocks, tail) = rows.as_chunks::<64>();
     let mut sums = [0_u32; 64];
@@ -118,7 +117,7 @@ fn median(mut samples: Vec<f64>) -> f64 {
     samples[samples.len() / 2]
 }
 
-/// Prints read time over search time, the two sides run in turn so that they share the weather.
+/// Prints read time over search time; runs are interleaved so that both see the same noise.
 fn print_ratio(query: &PreparedQuery, rows: &[f32], threads: usize) {
     let (mut reads, mut searches) = (Vec::new(), Vec::new());
     for _ in 0..RATIO_RUNS {
@@ -220,7 +219,7 @@ impl Codes {
         rows.map(|row| query.distance(row, 1.0)).sum()
     }
 
-    /// Prints how many times faster than the scalar set each set is, all run in turn.
+    /// Prints each kernel set's speedup over the scalar one, from interleaved runs.
     fn print_ratios<T>(&self, what: &str, work: impl Fn(&CodeQuery) -> T) {
         let mut samples = vec![Vec::new(); self.queries.len()];
         for _ in 0..RATIO_RUNS {

@@ -1,10 +1,10 @@
-//! Does a server that is asked ten times what it can do stay within its memory, and is it well again afterwards?
+//! Checks that a server under tenfold overload stays within its memory limit and recovers afterwards.
 //!
 //!     cargo bench --bench load -- [SECONDS]          default 60
 //!
-//! Starts a server of its own, finds what it answers at most, sends ten times as many queries for so long, and looks at the
-//! answers, at its memory, and at how soon its answers are as quick as before. A second namespace is asked a little all the
-//! time: it must not suffer from the first. `ELACSYM_TEST_BENCH_DIR` names the folder to work in (default: the working folder).
+//! Starts a server, measures its peak throughput, sends ten times that rate for SECONDS, and reports responses, memory use and
+//! the time until latency recovers. A second namespace gets light traffic throughout and must not be affected.
+//! `ELACSYM_TEST_BENCH_DIR` names the directory to work in (default: the current one).
 
 // Timing, processes and a real folder are what this bench is about.
 #![allow(clippy::disallowed_methods)]
@@ -29,10 +29,10 @@ const ROWS: u64 = 100_000;
 const BATCH: u64 = 10_000;
 /// Clients that keep two cores busy.
 const FEW: usize = 4;
-/// Connections of the overload, each of which asks again as soon as it has an answer, or is due.
+/// Connections during overload; each sends its next query once it has a response and is due.
 const MANY: usize = 4_000;
 
-/// What a server has in memory, MiB: now, and at most so far.
+/// Current and peak resident memory of the server, MiB.
 fn memory(server: &Server) -> (u64, u64) {
     let path = format!("/proc/{}/status", server.child.id());
     let status = std::fs::read_to_string(path).unwrap_or_default();
@@ -44,7 +44,7 @@ fn memory(server: &Server) -> (u64, u64) {
     (of("VmRSS:"), of("VmHWM:"))
 }
 
-/// A connection that takes any answer, and is made again after one that broke.
+/// A connection that accepts any status and reconnects after a failure.
 struct Asker {
     address: String,
     stream: Option<TcpStream>,
@@ -60,7 +60,7 @@ impl Asker {
         }
     }
 
-    /// The status of an answer; 0 where there was none.
+    /// Returns the response status, or 0 if there was no response.
     async fn post(&mut self, path: &str, body: &str) -> u16 {
         let asked = self.try_post(path, body).await;
         if asked.is_err() {
@@ -89,7 +89,7 @@ impl Asker {
     }
 }
 
-/// The status of an answer and where it ends, once its head is there and its body whole.
+/// The status and end offset of a response, once its headers and body are complete.
 fn whole(read: &[u8]) -> Option<(u16, usize)> {
     let end = read.windows(4).position(|bytes| bytes == b"\r\n\r\n")? + 4;
     let head = std::str::from_utf8(&read[..end]).ok()?;
@@ -136,7 +136,7 @@ fn fill(server: &Server, namespace: &str, rows: u64) {
     ));
 }
 
-/// Three kinds of queries: the nearest, many documents, and a number over all rows.
+/// Three kinds of query: nearest neighbours, many documents, and an aggregate over all rows.
 fn query(n: u64) -> String {
     match n % 20 {
         0 => r#"{"rank_by":["id","asc"],"limit":1000,"include_attributes":true}"#.to_owned(),
@@ -145,10 +145,10 @@ fn query(n: u64) -> String {
     }
 }
 
-/// Answers by their status: how many, and how long each took, ms.
+/// Response latencies by status, ms.
 type Answers = BTreeMap<u16, Vec<f64>>;
 
-/// Asks over so many connections until it is told to stop; each begins a query every `every` at most.
+/// Sends queries until stopped; each connection starts at most one per `every`.
 async fn ask(
     server: &Server,
     namespace: &str,
@@ -194,7 +194,7 @@ fn quantile(times: &mut [f64], share: f64) -> f64 {
         .unwrap_or_default()
 }
 
-/// Prints the answers of a phase; the p99 of those that were right.
+/// Prints the responses of a phase; returns the p99 of the successful ones.
 fn tell(what: &str, seconds: f64, mut answers: Answers, server: &Server) -> f64 {
     let mut right = answers.remove(&200).unwrap_or_default();
     let (p50, p99) = (quantile(&mut right, 0.5), quantile(&mut right, 0.99));

@@ -1,5 +1,5 @@
-//! Searches the bucket of a server for nearest vectors, in this process: what the search alone takes, beside the same over
-//! HTTP. `benches/peers/vectors.py` starts it and asks.
+//! In-process vector search on a server's bucket, to compare with the same search over HTTP. Driven by
+//! `benches/peers/vectors.py`.
 //!
 //!     nearest BUCKET-FOLDER NAMESPACE
 //!

@@ -1,10 +1,9 @@
-//! What do HTTP and JSON cost a server for each query? CPU time of a server process, read from the kernel, over many
-//! queries of a namespace with one document, so that the search itself is next to nothing.
+//! Per-query overhead of HTTP and JSON: the server's CPU time, read from the kernel, over many queries on a one-document
+//! namespace, so that the search itself is negligible.
 //!
-//! Queries alternate in rounds with `GET /livez`, what HTTP alone costs, and with the same queries asked of an engine in
-//! this process, without HTTP and JSON. Once one connection asks one query at a time, so that the server goes to sleep and
-//! wakes up for each; once sixteen connections each have a query open, as under load. Eventual reads ask the store
-//! nothing; strong ones look for the next slot of the log. Linux only: elsewhere it says so.
+//! Queries alternate in rounds with `GET /livez` (HTTP alone) and with the same queries on an in-process engine (no HTTP or
+//! JSON). Runs once with one connection, so that the server goes idle between queries, and once with sixteen, as under load.
+//! Eventual reads make no store request; strong reads probe the next log slot. Linux only; prints a notice elsewhere.
 
 // Timing, real processes and plain sockets are what this bench is about.
 #![allow(clippy::disallowed_methods)]
@@ -22,7 +21,7 @@ use support::{Client, Server, cpu_of, request};
 
 const ROUNDS: usize = 5;
 const REQUESTS_A_ROUND: usize = 16_000;
-/// Connections with a request open at the same time.
+/// Numbers of concurrent connections.
 const OPEN: [usize; 2] = [1, 16];
 
 fn main() {

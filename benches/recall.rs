@@ -1,4 +1,4 @@
-//! Recall of the ten nearest with nothing tuned, and the CPU time of a search, in this process over a store in memory.
+//! Recall@10 with default settings and CPU time per search, in process on an in-memory store.
 //!
 //!     cargo bench --bench recall [-- PART-OF-A-NAME]
 //!
@@ -176,7 +176,7 @@ fn measure(set: &Set) {
                     hits += reply.rows.iter().filter(|row| is_near(&row.id)).count();
                 }
                 nanos = cpu() - began;
-                // What goes on behind the answers has its turn.
+                // Let background tasks run.
                 runtime.block_on(async { tokio::time::sleep(Duration::from_millis(50)).await });
             }
             assert!(hits > 0, "nothing found");
@@ -188,14 +188,14 @@ fn measure(set: &Set) {
     println!("{line}");
 }
 
-/// CPU time of this thread so far, nanoseconds: it does all the work.
+/// Cumulative CPU time of this thread, which does all the work, in nanoseconds.
 fn cpu() -> u64 {
     let stat = std::fs::read_to_string("/proc/thread-self/schedstat").expect("Linux");
     let first = stat.split_whitespace().next().expect("a number");
     first.parse().expect("a number")
 }
 
-/// Writes a set into so many segments.
+/// Writes a set into `segments` segments.
 async fn written(set: &Set, segments: usize) -> (Engine, NamespaceName) {
     let world = World {
         bucket: Arc::new(ObjectBucket::memory()),
@@ -237,7 +237,7 @@ async fn written(set: &Set, segments: usize) -> (Engine, NamespaceName) {
     (engine, name)
 }
 
-/// The ids of the nearest, by comparing all.
+/// The ids of the nearest neighbours, by brute force.
 fn nearest(set: &Set, query: &[f32]) -> Vec<u64> {
     let query = PreparedQuery::new(set.metric, query);
     let mut distances = vec![0.0; set.vectors.len() / set.dims];

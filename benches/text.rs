@@ -1,5 +1,5 @@
-//! Searches the text of a bucket of a server, in this process: what the search alone takes, beside the same over HTTP.
-//! `benches/peers/text.py` starts it and asks.
+//! In-process full-text search on a server's bucket, to compare with the same search over HTTP. Driven by
+//! `benches/peers/text.py`.
 //!
 //!     text BUCKET-FOLDER NAMESPACE
 //!
@@ -8,8 +8,7 @@
 //!
 //!     text index
 //!
-//! Makes the index of one segment of the texts of standard input, a line each, on one thread. Writes how many seconds that
-//! took, cutting the words included.
+//! Indexes the lines of standard input as one segment, on one thread. Writes the elapsed seconds, including tokenization.
 
 // Timing is what this bench is about.
 #![allow(clippy::disallowed_methods)]

@@ -1,5 +1,5 @@
-//! What does a durable write cost over HTTP, beside the bare file operations it cannot do without, and
-//! beside Qdrant's embedded engine, which has no network to cross?
+//! Cost of a durable write over HTTP, compared with the minimal file operations it needs and with Qdrant's embedded engine,
+//! which has no network hop.
 //!
 //! One process holds a server on a local directory and its clients, on loopback. Each figure is taken in
 //! rounds that alternate with the references: write a small file, fsync, link it to its name, fsync the
@@ -29,7 +29,7 @@ use elacsym::store::local::LocalBucket;
 use elacsym::telemetry::Metrics;
 use elacsym::types::{Clock, Entropy};
 
-/// As the binary has it.
+/// The same allocator as the server binary.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -172,7 +172,7 @@ fn base64(vector: &[f32]) -> String {
     format!("\"{}\"", STANDARD.encode(bytes))
 }
 
-/// A vector as people and other clients send it.
+/// A vector as a JSON array, as other clients send it.
 fn numbers(vector: &[f32]) -> String {
     let numbers: Vec<String> = vector.iter().map(f32::to_string).collect();
     format!("[{}]", numbers.join(","))
@@ -227,7 +227,7 @@ struct Qdrant {
 }
 
 impl Qdrant {
-    /// Starts it on a folder; without a Python that has it, says so.
+    /// Starts Qdrant on `folder`; prints a notice if it is not installed.
     fn start(folder: &Path) -> Option<Self> {
         let Ok(python) = std::env::var("ELACSYM_TEST_PEER_PYTHON") else {
             println!("SKIPPED qdrant: ELACSYM_TEST_PEER_PYTHON unset");
@@ -267,7 +267,7 @@ impl Qdrant {
 
 impl Drop for Qdrant {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // The process may have exited already.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

@@ -1,4 +1,4 @@
-//! Numbers that look like chance, the same in every run.
+//! Deterministic pseudo-random numbers.
 
 /// Mixes the bits of a number (splitmix64).
 pub(crate) fn chance(seed: u64) -> u64 {

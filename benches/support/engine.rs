@@ -1,4 +1,4 @@
-//! An engine of this process over the bucket of a server.
+//! An in-process engine on a server's bucket.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use elacsym::telemetry::Metrics;
 use elacsym::types::Clock;
 use elacsym::types::document::RawValue;
 
-/// Opens a bucket that may be served by others too, with a server's default cache; merges are left to them.
+/// Opens a bucket with a server's default cache. Merges are left to any servers that share it.
 pub(crate) async fn opened(bucket: &Path) -> Engine {
     let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
     let world = World {
@@ -35,7 +35,7 @@ pub(crate) async fn opened(bucket: &Path) -> Engine {
     Engine::new(world, options)
 }
 
-/// The nearest rows by `vector`, of a state that may be an hour old: the store is asked nothing.
+/// A nearest-neighbour query that accepts an hour of staleness, so it makes no store request.
 pub(crate) fn nearest(vector: &[f32], count: usize) -> Query {
     Query {
         rank_by: RankBy::Vector {

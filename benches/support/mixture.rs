@@ -1,4 +1,4 @@
-//! Vectors that imitate learned embeddings, the same in every run.
+//! Deterministic vectors that imitate learned embeddings.
 
 /// Normally distributed numbers (splitmix64, Box and Muller 1958).
 struct Normal(u64);
@@ -11,7 +11,7 @@ impl Normal {
         word ^ (word >> 31)
     }
 
-    /// A number between 0 and 1, neither of them.
+    /// A number in the open interval (0, 1).
     fn share(&mut self) -> f64 {
         ((self.word() >> 11) as f64 + 0.5) / (1_u64 << 53) as f64
     }
@@ -32,8 +32,8 @@ fn normalized(vector: Vec<f64>) -> impl Iterator<Item = f64> {
     vector.into_iter().map(move |x| x / length)
 }
 
-/// Vectors of unit length, `[rows, dims]`: overlapping clusters of unlike size and radius, each spread along a few
-/// directions, and a power law over dimensions. One cluster of an index does not hold a row's neighbours.
+/// Unit vectors, `[rows, dims]`: overlapping clusters of varying size and radius, each spread along a few directions, with a
+/// power law over dimensions. A row's neighbours span several index clusters.
 pub(crate) fn clustered(rows: usize, dims: usize, seed: u64) -> Vec<f32> {
     const CLUSTERS: usize = 100;
     const DIRECTIONS: usize = 14;
@@ -56,7 +56,7 @@ pub(crate) fn clustered(rows: usize, dims: usize, seed: u64) -> Vec<f32> {
         .collect();
     let mut out = Vec::with_capacity(rows * dims);
     for _ in 0..rows {
-        // The first ones have more rows.
+        // Lower-numbered clusters get more rows.
         let cluster = (CLUSTERS as f64 * chance.share().powf(2.5)) as usize;
         let (centre, directions) = &clusters[cluster];
         let mut vector = centre.clone();
@@ -74,8 +74,7 @@ pub(crate) fn clustered(rows: usize, dims: usize, seed: u64) -> Vec<f32> {
     out
 }
 
-/// Dense clumps far from each other, `[rows, dims]`: whatever tells their rows apart is far smaller than what tells the clumps
-/// apart.
+/// Dense, well-separated clumps, `[rows, dims]`: distances within a clump are far smaller than those between clumps.
 pub(crate) fn clumps(rows: usize, dims: usize, seed: u64) -> Vec<f32> {
     const CLUMPS: usize = 100;
     let mut chance = Normal(seed);

@@ -12,21 +12,21 @@ const START: Duration = Duration::from_secs(20);
 /// User and system time of a process so far.
 pub(crate) fn cpu_of(process: &str) -> Option<Duration> {
     let stat = std::fs::read_to_string(format!("/proc/{process}/stat")).ok()?;
-    // After the name, which may hold anything, the fields 3 and on; 14 and 15 are the times.
+    // Field 3 follows the name, which may contain any character; fields 14 and 15 are the times.
     let mut fields = stat.rsplit_once(')')?.1.split_whitespace().skip(11);
     let user: u32 = fields.next()?.parse().ok()?;
     let system: u32 = fields.next()?.parse().ok()?;
     Some(TICK * (user + system))
 }
 
-/// A server process of its own; it ends with this.
+/// A server process, killed on drop.
 pub(crate) struct Server {
     pub(crate) child: Child,
     pub(crate) address: String,
 }
 
 impl Server {
-    /// Starts it over `bucket/` in a folder, with settings of its own.
+    /// Starts a server on `bucket/` in `folder`, with extra settings.
     pub(crate) fn start(folder: &std::path::Path, settings: &[&str]) -> Self {
         // A port that was free a moment ago.
         let address = std::net::TcpListener::bind("127.0.0.1:0")
@@ -57,7 +57,7 @@ impl Server {
         server
     }
 
-    /// Connects to it.
+    /// Opens a connection.
     pub(crate) fn connect(&self) -> Client {
         let stream = TcpStream::connect(&self.address).expect("a connection");
         stream.set_nodelay(true).expect("an option");
@@ -66,7 +66,7 @@ impl Server {
         }
     }
 
-    /// Its CPU time so far.
+    /// Cumulative CPU time.
     pub(crate) fn cpu(&self) -> Option<Duration> {
         cpu_of(&self.child.id().to_string())
     }
@@ -85,7 +85,7 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    /// Sends a request and reads its answer.
+    /// Sends a request and reads the response.
     pub(crate) fn ask(&mut self, request: &str) -> Vec<u8> {
         self.send(request);
         self.receive()
@@ -97,7 +97,7 @@ impl Client {
         stream.write_all(request.as_bytes()).expect("sent");
     }
 
-    /// Reads the body of an answer, which must be a 200.
+    /// Reads a response body; the status must be 200.
     pub(crate) fn receive(&mut self) -> Vec<u8> {
         let mut line = String::new();
         self.reader.read_line(&mut line).expect("a status");

@@ -1,4 +1,4 @@
-//! A store that takes its time and tells it, as one behind a network does.
+//! A store with the latency and response dates of a remote one.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -10,18 +10,18 @@ use elacsym::runtime::clock::sleep_ms;
 use elacsym::store::{Bucket, CreateOutcome, Fetched, GetOutcome, Listed, StoreError, StoreKind};
 use elacsym::types::{Clock, Timestamp};
 
-/// A bucket whose every answer takes a while and has a date.
+/// A bucket that delays and dates every response.
 #[derive(Debug)]
 pub(crate) struct Slow {
     pub(crate) inner: Arc<dyn Bucket>,
-    /// Of reads, listings and deletes, milliseconds.
+    /// Latency of reads, listings and deletes, milliseconds.
     pub(crate) read_ms: u64,
-    /// Of writes, milliseconds.
+    /// Latency of writes, milliseconds.
     pub(crate) write_ms: u64,
 }
 
 impl Slow {
-    /// Stores over HTTP tell whole seconds.
+    /// HTTP dates have one-second resolution.
     fn date() -> Option<Timestamp> {
         Some(Timestamp(SystemClock::new().now().0 / 1_000 * 1_000))
     }

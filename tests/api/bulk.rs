@@ -1,4 +1,4 @@
-//! Bulk loads: the same documents from each form of a file, in pieces that stay, and refusals that name the line.
+//! Bulk loads: every file format yields the same documents, committed pieces persist, and errors name the line.
 
 use std::io::Write;
 

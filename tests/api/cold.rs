@@ -1,4 +1,4 @@
-//! What a query costs on a server that knows nothing yet: waves of requests, requests and bytes.
+//! Cost of a query on a cold server: waves of requests, requests and bytes.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -19,15 +19,15 @@ use super::text::ask;
 #[path = "../../benches/support/slow.rs"]
 mod slow;
 
-/// One wave, milliseconds of virtual time.
+/// Duration of one wave, in virtual milliseconds.
 const WAVE_MS: u64 = 60;
 
-/// A server of its own over a store where each read takes a wave; it computes in no time.
+/// A fresh server on a store where each read takes one wave; computation takes no virtual time.
 fn server(bucket: &Arc<dyn Bucket>, seed: u64) -> Router {
     server_with(bucket, seed, WAVE_MS, None)
 }
 
-/// A server over a store where each read takes so long; with a disk, its memory keeps next to nothing.
+/// A server on a store with the given read latency; with a disk cache, its memory cache is minimal.
 fn server_with(
     bucket: &Arc<dyn Bucket>,
     seed: u64,
@@ -99,8 +99,8 @@ async fn cold_query_takes_no_more_waves_than_it_must() {
     ];
     for (seed, (what, body)) in (2..).zip(queries) {
         let app = server(&bucket, seed);
-        // The name; its state and the segment's index; what is read of it, while the log proves that nothing is newer.
-        // Vectors of the likely rows lie apart: each may take a request of its own.
+        // Waves: the name; the state and segment index; the data, in parallel with the freshness proof. Candidate vectors are
+        // scattered, so each may need its own request.
         for (kind, waves, gets) in [("cold", 4, 16), ("warm", 1, 1)] {
             let began = tokio::time::Instant::now();
             let answer = ask(&app, "POST", "/v2/namespaces/t/query", body.clone()).await;

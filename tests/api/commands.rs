@@ -1,4 +1,4 @@
-//! `elacsym import`, `export`, `query` and `ns` over a bucket of their own: what goes in comes out, whatever the format.
+//! `elacsym import`, `export`, `query` and `ns` on a private bucket: data round-trips in every format.
 
 use std::path::Path;
 use std::process::{Command, Output};

@@ -1,4 +1,4 @@
-//! A real engine on a store in memory.
+//! A real engine on an in-memory store.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ pub(crate) async fn engine() -> Engine {
     over(store().await, 7)
 }
 
-/// An engine over a store that may have something in it. Each of a store needs a seed of its own.
+/// An engine on a possibly non-empty store. Engines that share a store need distinct seeds.
 pub(crate) fn over(bucket: Arc<dyn Bucket>, seed: u64) -> Engine {
     let world = World {
         bucket,

@@ -1,4 +1,4 @@
-//! Filters that are refused, and what is said; what the others find is told by the referee.
+//! Rejected filters and their error messages. The referee covers valid filters.
 
 use axum::body::Body;
 use axum::http::StatusCode;

@@ -1,5 +1,5 @@
-//! Requests made to take more than they give: each is answered within a bound, with a clear status, and
-//! changes nothing. Bodies that take much memory are in `memory.rs`.
+//! Resource-exhaustion requests: each gets a clear status in bounded time and changes nothing. Memory-hungry bodies are in
+//! `memory.rs`.
 
 use std::time::Duration;
 
@@ -15,8 +15,7 @@ const WRITE: &str = "/v2/namespaces/ns";
 const QUERY: &str = "/v2/namespaces/ns/query";
 const SCHEMA: &str = "/v1/namespaces/ns/schema";
 
-/// Longest that one of these requests may take here: a hang, or work that grows with the square of a body,
-/// takes longer.
+/// Time limit per request; a hang, or work quadratic in the body size, exceeds it.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 async fn look(app: &axum::Router) -> [Value; 2] {
@@ -35,7 +34,7 @@ async fn hostile_request_gets_a_clear_answer_in_time_and_changes_nothing() {
         "t": "string", "r": {"type": "string", "regex": true}, "n": "int", "u": "uint", "f": "float",
         "d": "datetime", "v": {"type": "[2]f32", "ann": true},
     });
-    // Text that patterns with much to try are tried on.
+    // Input for patterns prone to backtracking.
     let text = "a".repeat(4_096);
     let rows: Vec<Value> = (1..=50)
         .map(|id| json!({"id": id, "v": [1, 1], "t": text, "r": text, "n": id, "f": 0.5}))
@@ -60,7 +59,7 @@ async fn hostile_request_gets_a_clear_answer_in_time_and_changes_nothing() {
     }
 }
 
-/// What a number can become: never one that JSON cannot say.
+/// A score is always representable in JSON.
 #[tokio::test]
 async fn score_of_extreme_numbers_is_a_number() {
     let app = app(&[]).await;
@@ -110,9 +109,9 @@ async fn score_of_extreme_numbers_is_a_number() {
 async fn gzip_that_swells_is_cut_off_wherever_it_is_sent() {
     let app = app(&[]).await;
     let spaces = gzip(&vec![b' '; 32 << 20]);
-    // Packed twice, it is a body that is no JSON: nobody unpacks the second time.
+    // Only one layer is decompressed, so a doubly compressed body is invalid JSON.
     let twice = gzip(&gzip(&vec![b' '; 64 << 20]));
-    // Members one after the other count together.
+    // Concatenated gzip members share one limit.
     let members = spaces.repeat(4);
     for (body, expected) in [(spaces, 413), (twice, 400), (members, 413)] {
         for path in [WRITE, QUERY, SCHEMA] {

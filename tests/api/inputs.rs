@@ -1,4 +1,4 @@
-//! Ordinary data as people, spreadsheets and other programs write it: read as it is meant, or refused by its cause.
+//! Ordinary data as people, spreadsheets and other programs write it: parsed as intended, or rejected with the cause.
 
 use axum::body::Body;
 use serde_json::{Value, json};
@@ -18,14 +18,14 @@ async fn ask(app: &axum::Router, path: &str, body: impl Into<Body>) -> (u16, Val
     (status.as_u16(), answer)
 }
 
-/// Sends what must be taken.
+/// Sends a request that must succeed.
 async fn post(app: &axum::Router, path: &str, body: &Value) -> Value {
     let (status, answer) = ask(app, path, body.to_string()).await;
     assert_eq!(status, 200, "{path} {body}: {answer}");
     answer
 }
 
-/// Asserts that a body is refused with 400 in words that hold all `parts`.
+/// Asserts a 400 whose message contains all `parts`.
 async fn refused(app: &axum::Router, path: &str, body: impl AsRef<str>, parts: &[&str]) {
     let body = body.as_ref();
     let (status, answer) = ask(app, path, body.to_owned()).await;
@@ -58,7 +58,7 @@ async fn found(app: &axum::Router, filters: &Value) -> Vec<u64> {
     rows.map(|row| row["id"].as_u64().expect("an id")).collect()
 }
 
-/// Places of documents, and the requests that bring all of them there.
+/// Storage locations, each with the request that moves all documents there.
 const PLACES: [(&str, Option<&str>); 3] = [
     ("in the tail", None),
     ("flushed", Some("/v1/namespaces/ns/flush")),
@@ -117,7 +117,7 @@ async fn other_slips_are_refused_by_their_cause() {
         refused(&app, WRITE, body, parts).await;
     }
     assert_eq!(rows(&app).await, json!([{"id": 1}]));
-    // Both ways out of a long text.
+    // Both remedies for an overlong text.
     for options in [
         json!({"type": "string", "filterable": false}),
         json!({"type": "string", "filterable": false, "full_text_search": true}),
@@ -166,7 +166,7 @@ async fn schema_that_a_namespace_tells_is_taken_by_another() {
         let (_, _, copied) = send(&app, told(&copy, path)).await;
         let copied = if n == 0 { &copied } else { &copied["schema"] };
         assert_eq!(copied, schema);
-        // What was unknown is settled by the first element, and what is settled stays so.
+        // The first element fixes an unknown type, and a fixed type never changes.
         let row = json!({"id": "b", "vector": [1, 2], "half": [1, 2, 3], "empty": ["x"]});
         post(
             &app,

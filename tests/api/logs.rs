@@ -1,4 +1,4 @@
-//! Senders of requests, as the server's log lines and the log of commits name them.
+//! Caller identity in the server's log lines and in the commit log.
 
 use std::io::Write;
 use std::sync::{Arc, Mutex};
@@ -31,7 +31,7 @@ async fn request_log_line_names_the_key_and_never_shows_it() {
         .with_ansi(false)
         .with_writer(move || writer.clone())
         .finish();
-    // While there is one dispatcher only, the thread that meets a line first decides for all whether it is logged.
+    // With a single dispatcher, the first thread to hit a callsite decides for all threads whether it is enabled.
     let _second = tracing::Dispatch::new(tracing_subscriber::registry());
     let _logged = tracing::subscriber::set_default(subscriber);
     let app = app(&[&format!("ci:{DIGEST}")]).await;

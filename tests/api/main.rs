@@ -1,4 +1,4 @@
-//! The HTTP surface over a real engine on a store in memory: each case is a request and what must come back.
+//! The HTTP API on a real engine and an in-memory store: each case is a request and its expected response.
 
 use std::io::Write;
 use std::sync::Arc;
@@ -48,7 +48,7 @@ fn app_over(engine: Engine, digests: &[&str]) -> axum::Router {
     let digests: Vec<String> = digests.iter().map(|digest| (*digest).to_owned()).collect();
     let settings = ServerSettings {
         max_body_bytes: BODY_BYTES_MAX,
-        // A machine that stands still for a while is no failure of these tests.
+        // A stalled machine must not fail these tests.
         request_timeout_ms: 600_000,
         ..ServerSettings::default()
     };

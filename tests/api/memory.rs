@@ -1,4 +1,4 @@
-//! Bodies at the size limit, made to take as much memory as they can.
+//! Bodies at the size limit, built to maximise memory use.
 
 use axum::http::StatusCode;
 use serde_json::json;
@@ -41,14 +41,14 @@ async fn hostile_body_at_the_size_limit_gets_a_clear_refusal_and_the_next_reques
         ),
         (SCHEMA, filled(r#"{"a":["#, r#"{"":1}"#, "]}"), too_large),
         (WRITE, filled("", "[", ""), bad),
-        // Within the memory, but more operands than a filter may have, and a value of no type.
+        // Within the memory limit, but too many filter operands, and a value of no valid type.
         (QUERY, filled(r#"{"filters":["a","In",["#, "1", "]]}"), bad),
         (
             WRITE,
             filled(r#"{"upsert_rows":[{"id":1,"a":["#, "[[[[]]]]", "]}]}"),
             bad,
         ),
-        // As many deletes as fit are no matter of memory: refused because there is nothing to delete from.
+        // A body full of deletes fits in memory; it is rejected because there is nothing to delete from.
         (
             WRITE,
             filled(r#"{"deletes":["#, "12345", "]}"),

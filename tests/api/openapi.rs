@@ -1,4 +1,4 @@
-//! The API's description: checked in as it is served, and requests and answers are as it says.
+//! The OpenAPI description: the checked-in copy matches the served one, and requests and responses conform to it.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 
 use super::{app, request, send};
 
-/// Where the copy lies: Cargo runs tests in the root of the project.
+/// Path of the checked-in copy; Cargo runs tests in the project root.
 const COPY: &str = "docs/openapi.json";
 
 #[tokio::test]
@@ -32,7 +32,7 @@ async fn description_served_is_the_one_checked_in() {
     assert_eq!(served, copy);
 }
 
-/// Finds the first place where a value is not as a schema says. Only what the description uses is understood.
+/// Reports the first schema violation in a value. Supports only the keywords that the description uses.
 fn check(root: &Value, schema: &Value, value: &Value, at: &str) -> Result<(), String> {
     let known = [
         "$ref",
@@ -126,7 +126,7 @@ fn check(root: &Value, schema: &Value, value: &Value, at: &str) -> Result<(), St
     Ok(())
 }
 
-/// The operation that a request is of.
+/// The operation that matches a request.
 fn operation<'a>(root: &'a Value, method: &str, path: &str) -> Option<(&'a str, &'a Value)> {
     let path = path.split('?').next()?;
     let paths = root["paths"].as_object()?.iter();
@@ -179,7 +179,7 @@ async fn requests_and_answers_of_all_cases_are_as_described() {
         }
         seen.insert(format!("{method} {template}"));
     }
-    // The cases are not all about the same.
+    // The cases cover a range of operations.
     assert!(seen.len() >= 12, "{seen:?}");
 }
 

@@ -1,7 +1,7 @@
-//! The same answers in every place: equal questions of the same documents in the log, in a log that was read again, in
-//! segments, merged, and while indexes are built anew. Filters by words are held against a plain model too.
+//! Results must not depend on where documents are stored: in the log, in a replayed log, in segments, merged, or during an
+//! index rebuild. Token filters are also checked against a plain model.
 //!
-//! `ELACSYM_TEST_PLACES=100000` asks more questions, `ELACSYM_TEST_PLACES_SEED=17` plays one history and prints its requests.
+//! `ELACSYM_TEST_PLACES=100000` runs more queries, `ELACSYM_TEST_PLACES_SEED=17` replays one history and prints its requests.
 
 use serde_json::{Map, Value, json};
 
@@ -9,17 +9,17 @@ use crate::referee::seed::Seed;
 use crate::referee::server::Server;
 use crate::referee::setting;
 
-/// Namespaces with the same documents, each in another place.
+/// Namespaces with the same documents, each in a different storage location.
 const PLACES: [&str; 5] = ["flushed", "merged", "rebuilt", "reopened", "tail"];
-/// Questions of a plain run.
+/// Queries in a default run.
 const QUESTIONS: u64 = 3_000;
-/// Questions of a history.
+/// Queries per history.
 const A_HISTORY: u64 = 60;
 const WORDS: [&str; 12] = [
     "sea", "river", "salt", "run", "running", "Runs", "the", "a", "x1", "Sea", "sand", "sandy",
 ];
 
-/// Options of a text's analysis, and whether `tokens` below is all there is to it.
+/// Analyzer options, and whether `tokens` below models them fully.
 fn analysis(seed: &mut Seed) -> (Value, bool) {
     let plain = json!({"tokenizer": "word_v4"});
     let options = [
@@ -85,7 +85,7 @@ fn document(seed: &mut Seed, id: u64) -> Value {
     Value::Object(document)
 }
 
-/// A filter by words, with and without other tests around it.
+/// A token filter, alone or combined with other predicates.
 fn filter(seed: &mut Seed, depth: usize) -> Value {
     match seed.below(if depth == 0 { 6 } else { 9 }) {
         0..=3 => {
@@ -157,14 +157,14 @@ fn question(seed: &mut Seed) -> Value {
     asked
 }
 
-/// The words of a text, cut at all but letters and digits.
+/// Splits a text at non-alphanumeric characters.
 fn tokens(text: &str) -> Vec<String> {
     let words = text.split(|letter: char| !letter.is_ascii_alphanumeric());
     let words = words.filter(|word| !word.is_empty());
     words.map(str::to_lowercase).collect()
 }
 
-/// Whether a document matches; `None` where the model does not know the test.
+/// Whether a document matches; `None` if the model does not support the predicate.
 fn matches(filter: &Value, document: &Value) -> Option<bool> {
     let (first, rest) = (filter[0].as_str()?, &filter[1]);
     let mut parts = rest.as_array().into_iter().flatten();
@@ -188,7 +188,7 @@ fn matches(filter: &Value, document: &Value) -> Option<bool> {
     let texts: Vec<Vec<String>> = texts.iter().filter_map(Value::as_str).map(tokens).collect();
     let has = |at: usize| texts.iter().flatten().any(|token| fits(at, token));
     Some(match rest.as_str()? {
-        // What they mean without a word is for the places to agree on.
+        // An empty token list is not modelled; the namespaces only have to agree.
         _ if asked.is_empty() => return None,
         "ContainsAnyToken" => (0..asked.len()).any(has),
         "ContainsAllTokens" => (0..asked.len()).all(has),
@@ -226,7 +226,7 @@ impl History {
         .await;
     }
 
-    /// Answer of a place, without its cost.
+    /// The response of one namespace, without its cost.
     async fn ask(&self, place: &str, asked: &Value) -> (u16, Value) {
         let path = format!("/v2/namespaces/{place}/query");
         let (status, mut answer) = self.server.ask("POST", &path, asked).await;
@@ -237,7 +237,7 @@ impl History {
         (status, answer)
     }
 
-    /// Asks every place and gives the one answer.
+    /// Queries every namespace and returns their common response.
     async fn agreed(&self, asked: &Value) -> Value {
         let (mut agreed, mut first) = (None, "");
         for place in PLACES {
@@ -288,7 +288,7 @@ impl History {
                 history.server.restart();
             }
             let before = match place {
-                // Cut in another way first: its lists are made anew while it is asked.
+                // Starts with another tokenizer, so its posting lists are rebuilt while it is queried.
                 "rebuilt" => json!({"tokenizer": "word_v1"}),
                 _ => options.clone(),
             };
@@ -331,7 +331,7 @@ impl History {
         all["rows"].as_array().cloned().unwrap_or_default()
     }
 
-    /// Holds filters by words against the model.
+    /// Checks token filters against the model.
     async fn judge(&self, seed: &mut Seed) {
         let all = self.all().await;
         for _ in 0..40 {
@@ -351,7 +351,7 @@ impl History {
         }
     }
 
-    /// Deletes, patches or replaces by a filter: every place must be left with the same documents, and the right ones.
+    /// Deletes, patches or replaces by filter: every namespace must end with the same, correct documents.
     async fn change(&self, seed: &mut Seed, is_plain: bool) {
         for _ in 0..4 {
             let before = self.all().await;

@@ -23,7 +23,7 @@ fn base64(vector: &[f32]) -> String {
 
 /// Writes vectors, `[rows, dims]`; a row's id is its number.
 async fn write(app: &Router, metric: DistanceMetric, vectors: &[f32], dims: usize) {
-    // Half of what a request of these tests may hold.
+    // Half the request size limit of these tests.
     let rows_at_once = 100_000 / dims;
     let batches = vectors.chunks(rows_at_once * dims);
     for (first, batch) in (0..).step_by(rows_at_once).zip(batches) {
@@ -42,7 +42,7 @@ async fn flush(app: &Router) {
     ask(app, "POST", "/v1/namespaces/t/flush", json!({})).await;
 }
 
-/// Vectors and what is searched for in them.
+/// Data and query vectors.
 struct Sample {
     metric: DistanceMetric,
     dims: usize,
@@ -51,7 +51,7 @@ struct Sample {
 }
 
 impl Sample {
-    /// Takes the last of some vectors for queries.
+    /// Uses the last vectors as queries.
     fn new(metric: DistanceMetric, dims: usize, mut vectors: Vec<f32>) -> Self {
         let queries = vectors.split_off(vectors.len() - QUERIES * dims);
         Self {
@@ -62,7 +62,7 @@ impl Sample {
         }
     }
 
-    /// The share of the nearest rows that searches find; those of `gone` are in no answer.
+    /// The fraction of true neighbours found; rows in `gone` must appear in no result.
     async fn recall(&self, app: &Router, target: Option<f64>, gone: &[u32]) -> f64 {
         let mut hits = 0;
         for query in self.queries.chunks_exact(self.dims) {
@@ -117,7 +117,7 @@ async fn search_finds_the_share_of_the_nearest_that_it_is_to_find_at_any_size() 
     }
 }
 
-/// A sentinel value, a broken embedding, vectors that nobody normalised: each concerns its own row alone.
+/// A sentinel value, a broken embedding or an unnormalised vector affects only its own row.
 #[tokio::test]
 async fn search_finds_the_nearest_whatever_the_length_of_other_vectors() {
     const DIMS: usize = 32;
@@ -155,7 +155,7 @@ async fn search_finds_the_nearest_whatever_the_length_of_other_vectors() {
             flush(&app).await;
             let recall = sample.recall(&app, None, &[]).await;
             assert!(recall >= 0.97, "{metric:?}, {name}: {recall}");
-            // What is left of it is in the index until a merge.
+            // The deleted vector stays in the index until a merge.
             ask(&app, "POST", "/v2/namespaces/t", json!({"deletes": [7]})).await;
             let recall = sample.recall(&app, None, &[7]).await;
             assert!(recall >= 0.97, "{metric:?}, {name}, deleted: {recall}");
@@ -172,10 +172,10 @@ fn dists(answer: &Value) -> Vec<(u64, f64)> {
     rows.map(row).collect()
 }
 
-/// Distances whose squares and products no `f32` holds.
+/// Distances whose squares and products overflow `f32`.
 #[tokio::test]
 async fn distances_of_enormous_vectors_are_numbers_in_their_order_wherever_the_rows_lie() {
-    // Under the id of each, so that an order of ids would show.
+    // Arranged so that ordering by id would be detected.
     let rows = [
         [3e20, 0.0],
         [2e20, 0.0],
@@ -207,7 +207,7 @@ async fn distances_of_enormous_vectors_are_numbers_in_their_order_wherever_the_r
         ),
     ] {
         let app = app(&[]).await;
-        // Of the same length as those asked for, but no match.
+        // Same norm as the requested rows, but not matching.
         let upserts = (1_u64..).zip(&rows).flat_map(|(id, vector)| {
             [(id, true), (id + 10, false)]
                 .map(|(id, asked)| json!({"id": id, "asked": asked, "vector": vector}))
@@ -242,7 +242,7 @@ async fn distances_of_enormous_vectors_are_numbers_in_their_order_wherever_the_r
     }
 }
 
-/// Vectors of every width are compared with a query that only `f32` holds.
+/// Vectors of every element type are compared with a query that fits only in `f32`.
 #[tokio::test]
 async fn products_beyond_f32_of_short_vectors_are_numbers_in_their_order() {
     for kind in ["[2]f32", "[2]f16", "[2]i8"] {
@@ -263,7 +263,7 @@ async fn products_beyond_f32_of_short_vectors_are_numbers_in_their_order() {
     }
 }
 
-/// The codes of a segment know no such lengths.
+/// Segment codes cannot represent such norms.
 #[tokio::test]
 async fn enormous_vectors_among_many_are_found_in_the_order_of_their_distances() {
     const DIMS: usize = 32;

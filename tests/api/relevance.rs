@@ -1,4 +1,4 @@
-//! Search of text in real collections: what people judged relevant, and sentences of many scripts.
+//! Full-text search on real collections: human relevance judgements, and sentences in many scripts.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader};
@@ -11,10 +11,10 @@ use serde_json::{Value, json};
 use super::app;
 use super::text::{ask, ranked};
 
-/// Documents of one request.
+/// Documents per request.
 const BATCH: usize = 500;
 
-/// A folder of test data; `None` where its variable is unset, which is said.
+/// A test data directory; prints a notice and returns `None` if its variable is unset.
 #[allow(clippy::disallowed_methods, reason = "where test data lies")]
 fn data(test: &str, variable: &str) -> Option<PathBuf> {
     let folder = std::env::var_os(variable);
@@ -24,7 +24,7 @@ fn data(test: &str, variable: &str) -> Option<PathBuf> {
     folder.map(PathBuf::from)
 }
 
-/// An id that is a number, or text with one.
+/// Parses an id given as a number or as text.
 fn number(id: &Value) -> u64 {
     let text = id.as_str().map(|text| text.parse().expect("a number"));
     text.or(id.as_u64()).expect("an id")
@@ -50,14 +50,14 @@ async fn fill(app: &Router, rows: &[Value], schema: &Value) {
     ask(app, "POST", "/v1/namespaces/t/flush", json!({})).await;
 }
 
-/// Words of two letters and more, the only ones that the reference of the Cranfield set counts.
+/// Keeps words of two or more letters, as the Cranfield reference does.
 fn long_words(text: &str) -> String {
     let words = text.split(|letter: char| !letter.is_alphanumeric());
     let long: Vec<&str> = words.filter(|word| word.chars().nth(1).is_some()).collect();
     long.join(" ")
 }
 
-/// Mean nDCG of the first ten and recall of the first hundred, for questions put as `worded`.
+/// Mean nDCG@10 and recall@100, with queries preprocessed by `worded`.
 async fn relevance(app: &Router, folder: &Path, worded: fn(&str) -> String) -> (f64, f64) {
     let judged = std::fs::read_to_string(folder.join("qrels.tsv")).expect("judgments");
     let mut relevant: BTreeMap<u64, BTreeMap<u64, f64>> = BTreeMap::new();
@@ -101,7 +101,7 @@ async fn relevance(app: &Router, folder: &Path, worded: fn(&str) -> String) -> (
     (gained / count, recalled / count)
 }
 
-/// The same over the Cranfield collection, with its texts put as `worded` too.
+/// The same on the Cranfield collection, with documents also preprocessed by `worded`.
 async fn cranfield(folder: &Path, search: &Value, worded: fn(&str) -> String) -> (f64, f64) {
     let app = app(&[]).await;
     let text = |field: &Value| field.as_str().unwrap_or_default().to_owned();
@@ -146,8 +146,8 @@ async fn cranfield_in_the_words_of_its_reference_scores_as_the_reference() {
     let Some(folder) = data(test, "ELACSYM_DATA_CRANFIELD") else {
         return;
     };
-    // The reference weighs a word by how often a question has it, which a large `k3` comes to. Its formula over stems of
-    // Snowball 3.0 and before, which are ours, gains 0.38512 and 0.73387; its own 0.3848 is of later stems.
+    // The reference weights a term by its query frequency, which a large `k3` approximates. With our stems (Snowball 3.0 and
+    // earlier) its formula scores 0.38512 and 0.73387; its own 0.3848 comes from later stems.
     let search =
         json!({"language": "english", "stemming": true, "remove_stopwords": true, "k3": 1e9});
     let (gain, recall) = cranfield(&folder, &search, long_words).await;
@@ -190,7 +190,7 @@ async fn sentence_is_found_by_a_few_of_its_words_in_every_script() {
     }
 }
 
-/// How many of some sentences are among the first ten for three of their words, and the mean of 1 / rank.
+/// Top-ten hit rate and mean reciprocal rank of sentences searched by three of their words.
 async fn found_again(sentences: &[&Value], search: &Value) -> (f64, f64) {
     let app = app(&[]).await;
     let rows = (0..)
@@ -202,7 +202,7 @@ async fn found_again(sentences: &[&Value], search: &Value) -> (f64, f64) {
     for (id, sentence) in (0..).zip(sentences).step_by(5) {
         let tokens = sentence["tokens"].as_array().expect("tokens").iter();
         let mut tokens: Vec<&str> = tokens.map(|token| token.as_str().expect("text")).collect();
-        // The longest say most.
+        // The longest tokens are the most selective.
         tokens.sort_by_key(|token| std::cmp::Reverse(token.chars().count()));
         tokens.truncate(3);
         let query = json!({"rank_by": ["x", "BM25", tokens.join(" ")], "limit": 10});
@@ -216,7 +216,7 @@ async fn found_again(sentences: &[&Value], search: &Value) -> (f64, f64) {
     (found / asked, reciprocal / asked)
 }
 
-/// Letters with marks, and what is left of them.
+/// Letters with diacritics, and their folded forms.
 const FOLDED: [(&str, &str); 7] = [
     ("àáâä", "a"),
     ("èéêë", "e"),
@@ -235,7 +235,7 @@ fn without_marks(text: &str) -> String {
     text.to_lowercase().chars().map(fold).collect()
 }
 
-/// Words of a sentence that follow each other, and what lies between: where nothing does, its longest run of ideographs.
+/// Consecutive words of a sentence and their separator; without a separator, its longest run of ideographs.
 fn words(sentence: &Value) -> (Vec<String>, &'static str) {
     let text = sentence["text"].as_str().expect("text");
     if sentence["lang"] != "zh" && sentence["lang"] != "ja" {

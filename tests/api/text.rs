@@ -1,4 +1,4 @@
-//! Search of text: the same answers as a formula that looks at every document.
+//! Full-text search, checked against brute-force scoring of every document.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,7 @@ pub(super) async fn ask(app: &Router, method: &str, path: &str, body: Value) -> 
     answer
 }
 
-/// Rows of an answer: ids and scores.
+/// The ids and scores of a result.
 pub(super) async fn ranked(app: &Router, body: Value) -> Vec<(u64, f64)> {
     let answer = ask(app, "POST", "/v2/namespaces/t/query", body).await;
     let rows = answer["rows"].as_array().expect("rows");
@@ -25,7 +25,7 @@ pub(super) async fn ranked(app: &Router, body: Value) -> Vec<(u64, f64)> {
     rows.iter().map(row).collect()
 }
 
-/// Numbers that look like chance, the same in every run.
+/// A deterministic RNG.
 pub(super) struct Chance(pub(super) u64);
 
 impl Chance {
@@ -37,7 +37,7 @@ impl Chance {
         (self.0 >> 33) % end
     }
 
-    /// Words of which low ones are common.
+    /// Random words, skewed towards low-numbered ones.
     fn text(&mut self, most: u64) -> String {
         let count = self.below(most);
         let word = |_| {
@@ -480,7 +480,7 @@ async fn hybrid_searches_fuse_both_sides_and_rows_tell_how_they_came() {
     }
 }
 
-/// `refusals.json` has a request, its status, and a part of what is said, for everything that text search refuses.
+/// `refusals.json` lists a request, status and message fragment for every full-text search error.
 #[tokio::test]
 async fn what_makes_no_sense_for_text_is_refused_with_the_reason() {
     let app = app(&[]).await;

@@ -1,4 +1,4 @@
-//! Words as people write them in different languages and encodings, and what finds them.
+//! Matching of words across languages and encodings.
 
 use axum::Router;
 use serde_json::{Value, json};
@@ -6,10 +6,10 @@ use serde_json::{Value, json};
 use super::app;
 use super::text::{Chance, ask, ranked};
 
-/// Places of documents: the log, two segments, one.
+/// Storage locations: the log, two segments, one segment.
 const PLACES: [&str; 3] = ["the tail", "segments", "a merged segment"];
 
-/// A server that has rows in a place.
+/// A server with `rows` in the given storage location.
 async fn filled(rows: &[Value], schema: &Value, place: &str) -> Router {
     let app = app(&[]).await;
     for rows in rows.chunks(rows.len().div_ceil(2)) {
@@ -153,7 +153,7 @@ async fn text_without_spaces_is_found_by_its_letters_in_their_order() {
             for options in [json!({}), json!({"last_as_prefix": true})] {
                 let filter = json!(["x", operator, query, options]);
                 let found = ids(&app, json!({"filters": filter, "limit": 9})).await;
-                // Numbers are words, of which a prefix is one too.
+                // Numbers are tokens too, and match by prefix.
                 assert_eq!(&found, expected, "{filter} in {place}");
             }
         }
@@ -262,11 +262,11 @@ async fn attribute_keeps_its_tokenizer_until_another_is_named() {
     );
 }
 
-/// Model of a filter on tokens, as its page says it.
+/// A model of a token filter, as documented.
 struct Question {
     operator: &'static str,
     words: Vec<&'static str>,
-    /// The last word, where others may begin with it.
+    /// The last token, if it matches as a prefix.
     begun: Option<&'static str>,
 }
 
@@ -354,7 +354,7 @@ async fn filters_on_tokens_answer_by_their_definition_wherever_documents_lie() {
                         fitting.map(|(id, _)| id).collect::<Vec<_>>()
                     };
                     let filter = question.filter(attribute);
-                    // An index answers the filter alone; beside another that it does not know, each row is looked at.
+                    // Alone, the filter uses an index; combined with an unindexed one, it is evaluated per row.
                     let beside = json!([
                         "Or",
                         [filter, [attribute, "ContainsTokenSequence", "no such"]]

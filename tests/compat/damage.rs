@@ -1,4 +1,4 @@
-//! Damage: whatever a store or a wire does to the bytes, decoding tells. Nothing panics.
+//! Decoding detects any corruption in storage or transit, and never panics.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -7,7 +7,7 @@ use elacsym::format::wal;
 
 use super::goldens::{GOLDENS, Golden};
 
-/// The error of decoding damaged bytes; fails for a panic and for bytes that decode.
+/// The error from decoding corrupt bytes; fails if decoding panics or succeeds.
 pub(crate) fn refusal(golden: &Golden, bytes: &[u8], damage: &str) -> Error {
     let object = golden.object;
     let decoded = catch_unwind(AssertUnwindSafe(|| (golden.decodes)(bytes)))
@@ -28,7 +28,7 @@ fn damage_any_flipped_bit_or_byte_is_corrupted() {
                 bad[at] ^= mask;
                 let damage = format!("byte {at} xor {mask:#x}");
                 let error = refusal(golden, &bad, &damage);
-                // Never `unknown_format`: checksums are asked before the level is.
+                // Never `unknown_format`: checksums are verified before the level.
                 assert_eq!(
                     error.kind(),
                     ErrorKind::Corrupted,
@@ -61,7 +61,7 @@ fn damage_appended_byte_is_corrupted() {
     }
 }
 
-/// An anchor check reads the header alone, so the header alone must tell.
+/// An anchor check reads only the header, so the header must be verifiable alone.
 #[test]
 fn damage_flipped_byte_in_a_slot_header_read_alone_is_corrupted() {
     for golden in GOLDENS.iter().filter(|golden| golden.is_slot()) {
@@ -77,7 +77,7 @@ fn damage_flipped_byte_in_a_slot_header_read_alone_is_corrupted() {
     }
 }
 
-/// The object of one kind is not taken for that of another, even though its checksums hold.
+/// An object is never decoded as another kind, even with valid checksums.
 #[test]
 fn damage_object_of_another_kind_is_refused() {
     for golden in GOLDENS {

@@ -10,25 +10,25 @@ use elacsym::types::SlotHash;
 
 use super::{segment, values};
 
-/// One stored object of version 1.
+/// A stored object of version 1.
 pub(crate) struct Golden {
-    /// Its folder under `tests/golden/`.
+    /// Directory under `tests/golden/`.
     pub(crate) object: &'static str,
-    /// Bytes of its header.
+    /// Header length.
     pub(crate) header_bytes: usize,
-    /// Where its header keeps the format level.
+    /// Offset of the format level in the header.
     pub(crate) level_at: usize,
-    /// Whether the same value always makes the same bytes; not where zstd is used.
+    /// Whether the encoding is byte-stable; false if it uses zstd.
     pub(crate) canonical: bool,
     /// Encodes the expected value.
     pub(crate) encode: fn() -> Vec<u8>,
-    /// Decodes, and says whether it is the expected value.
+    /// Decodes and compares with the expected value.
     pub(crate) decodes: fn(&[u8]) -> Result<bool>,
 }
 
-/// Where both headers keep their flags.
+/// Offset of the flags in both headers.
 pub(crate) const FLAGS_AT: usize = 12;
-/// Where a slot's header keeps the entry kind.
+/// Offset of the entry kind in a slot header.
 pub(crate) const SLOT_KIND_AT: usize = 10;
 
 pub(crate) const GOLDENS: &[Golden] = &[
@@ -131,7 +131,7 @@ pub(crate) const GOLDENS: &[Golden] = &[
         },
     ),
     Golden {
-        // The Parquet footer in it depends on how zstd packs.
+        // The embedded Parquet footer depends on zstd's output.
         canonical: false,
         ..enveloped(
             "segment-footer",
@@ -288,18 +288,18 @@ impl Golden {
         self.header_bytes == wal::HEADER_BYTES
     }
 
-    /// Whether bytes of one may stand where the other does, as far as their envelope says.
+    /// Whether both objects have the same envelope kind.
     pub(crate) fn is_of_kind_of(&self, other: &Self) -> bool {
         let kind = |golden: &Self| golden.object.split('-').next().map(str::to_owned);
         (self.is_slot() && other.is_slot()) || kind(self) == kind(other)
     }
 
-    /// Where it lies: Cargo runs tests in the root of the project.
+    /// The file's path; Cargo runs tests in the project root.
     pub(crate) fn path(&self) -> String {
         format!("tests/golden/{}/v1.bin", self.object)
     }
 
-    /// Its bytes. A missing one is written only where that is asked for, an existing one never.
+    /// Reads the file. A missing one is created only on request; an existing one is never rewritten.
     pub(crate) fn read(&self) -> Vec<u8> {
         read(&self.path(), self.encode)
     }
@@ -322,7 +322,7 @@ pub(crate) fn read(path: &str, encode: impl Fn() -> Vec<u8>) -> Vec<u8> {
     let bytes = encode();
     let folder = std::path::Path::new(path).with_file_name("");
     std::fs::create_dir_all(&folder).expect("the golden's folder can be made");
-    // By way of a name of its own: tests run side by side and all of them may write it.
+    // Use a per-thread temporary name: concurrent tests may all write this file.
     let fresh = format!("{path}.{:?}", std::thread::current().id());
     std::fs::write(&fresh, &bytes).expect("the golden can be written");
     std::fs::rename(&fresh, path).expect("the golden can be renamed");

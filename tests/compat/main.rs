@@ -1,5 +1,5 @@
-//! Bytes that older versions wrote are read for ever: every object's golden decodes to the value below,
-//! encodes to the same bytes again, and is refused when a single bit of it is wrong.
+//! Data written by older versions stays readable: every golden object decodes to its expected value, re-encodes to the same
+//! bytes, and is rejected if a single bit is flipped.
 //!
 //! A golden is never rewritten. A new version of an object adds `v2.bin` beside `v1.bin`; whole stores are in
 //! `bucket/`.
@@ -42,7 +42,7 @@ fn golden_each_object_encodes_to_the_same_bytes() {
     }
 }
 
-/// Compressed bytes may differ between versions of zstd; what was written must still be read.
+/// Compressed bytes may differ between zstd versions, but must still round-trip.
 #[test]
 fn golden_each_object_encoded_now_decodes_to_its_value() {
     for golden in GOLDENS {

@@ -1,4 +1,4 @@
-//! The objects of a store in a directory, as a test copies, damages and compares them.
+//! Helpers to copy, corrupt and compare the objects of a local store.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -19,7 +19,7 @@ pub(crate) const KINDS: [(&str, &str); 9] = [
     ("names/", "name"),
 ];
 
-/// What a key names.
+/// The object kind of a key.
 pub(crate) fn kind_of(key: &str) -> &'static str {
     let found = KINDS.iter().find(|(part, _)| key.contains(part));
     found.map_or("record", |(_, kind)| kind)

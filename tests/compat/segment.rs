@@ -1,4 +1,4 @@
-//! The golden segment: two files, the place of the footer, and a twin of each with damage in it.
+//! The golden segment: two files, the footer location, and corrupted copies of each.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use uuid::Uuid;
 
 use super::goldens;
 
-/// One attribute of each type, with the values of two rows; a third row has none.
+/// An attribute of each type, with values for two rows; a third row has none.
 fn attributes() -> Vec<(&'static str, AttributeType, [Value; 2])> {
     let text = |text: &str| Value::String(text.into());
     let vector = |numbers: &[f32]| Value::Vector(Arc::from(numbers));
@@ -154,7 +154,7 @@ pub(crate) fn footer_of(sealed: &SealedSegment) -> &[u8] {
     &sealed.index[sealed.footer.offset as usize..]
 }
 
-/// Whether a footer says of the golden rows what it must, however their bytes are packed.
+/// Whether a footer describes the golden rows, regardless of compression.
 pub(crate) fn is_expected(footer: &Footer) -> bool {
     let stats = footer.stats();
     let kinds = footer.columns().iter().map(|column| column.kind);
@@ -232,7 +232,7 @@ fn segment_golden_holds_the_expected_rows() {
     let mut numbers = Vec::new();
     rows::vectors::decode(VectorElement::F32, bytes, &mut numbers);
     assert_eq!(numbers, [3.0, 4.0]);
-    // What stands in the file, byte for byte.
+    // The exact bytes stored in the file.
     let stored = |attr| {
         let pages = footer.vector_pages(AttrId(attr)).expect("vectors");
         let range = pages.range_of(0).expect("row 0 has a vector");
@@ -243,7 +243,7 @@ fn segment_golden_holds_the_expected_rows() {
     assert_eq!(rows::logical_bytes(&batch()), footer.logical_bytes());
 }
 
-/// Whether a file is what its sums say.
+/// Whether a file matches its checksums.
 pub(crate) fn is_whole(sums: &BlockSums, file: &[u8]) -> bool {
     let blocks = file.chunks(SUM_BLOCK_BYTES).enumerate();
     file.len() as u64 == sums.bytes()
@@ -252,7 +252,7 @@ pub(crate) fn is_whole(sums: &BlockSums, file: &[u8]) -> bool {
             .all(|(block, bytes)| sums.verify("file", block as u64, bytes).is_ok())
 }
 
-/// The corrupt twins: every flipped byte and every cut of either file is told.
+/// Every flipped byte and every truncation of either file is detected.
 #[test]
 fn segment_golden_with_any_damage_is_told() {
     let files = Files::golden();
@@ -281,7 +281,7 @@ fn segment_golden_with_any_damage_is_told() {
     }
 }
 
-/// Clusters of two segments: two rows and one, of which one is in none.
+/// Joined clusters of two segments, of two rows and one; one row is unassigned.
 pub(crate) fn joined() -> JoinedClusters {
     JoinedClusters {
         members: vec![(0x7_0000, 2), (u128::MAX, 1)],

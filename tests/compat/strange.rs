@@ -1,4 +1,4 @@
-//! Strange objects with right checksums: what a newer version, or a stranger, may have written.
+//! Unexpected objects with valid checksums, as a newer version or another program might write them.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -12,17 +12,17 @@ use super::damage::refusal;
 use super::goldens::{FLAGS_AT, GOLDENS, Golden, SLOT_KIND_AT};
 
 const FRAME_HEADER_BYTES: usize = 24;
-/// Where a slot's header keeps the length and the hash of its body.
+/// Offsets of the body length and hash in a slot header.
 const BODY_BYTES_AT: usize = 64;
 const BODY_HASH_AT: usize = 72;
 
-/// Makes the header's checksum right again.
+/// Recomputes the header checksum.
 fn reseal(bytes: &mut [u8], header_bytes: usize) {
     let (checked, rest) = bytes.split_at_mut(header_bytes - 4);
     rest[..4].copy_from_slice(&crc32c::crc32c(checked).to_le_bytes());
 }
 
-/// A slot with the header of `slot` and another body, all checksums right.
+/// A slot with the header of `slot`, another body and valid checksums.
 fn with_body(slot: &[u8], body: &[u8]) -> Vec<u8> {
     let mut out = slot[..wal::HEADER_BYTES].to_vec();
     out[BODY_BYTES_AT..BODY_HASH_AT].copy_from_slice(&(body.len() as u64).to_le_bytes());
@@ -32,7 +32,7 @@ fn with_body(slot: &[u8], body: &[u8]) -> Vec<u8> {
     out
 }
 
-/// A frame of a slot, unpacked.
+/// A decompressed frame of a slot.
 #[derive(Debug, Clone)]
 struct Frame {
     kind: u16,
@@ -81,7 +81,7 @@ fn stored_raw(frames: &[Frame]) -> Vec<u8> {
     out
 }
 
-/// The JSON of an object, and the object with other JSON in its place, all checksums right.
+/// Extracts the JSON of an object.
 fn json_of(golden: &Golden) -> String {
     let bytes = golden.read();
     let body = &bytes[golden.header_bytes..];
@@ -120,7 +120,7 @@ fn footer_head(payload: &[u8]) -> (&[u8], &[u8]) {
     rest.split_at(length as usize)
 }
 
-/// Refused as damage, in a message that says what was expected and what was found.
+/// Asserts a corruption error whose message states the expected and found values.
 fn assert_corrupted(golden: &Golden, bytes: &[u8], what: &str, parts: &[&str]) {
     let error = refusal(golden, bytes, what);
     let object = golden.object;
@@ -204,7 +204,7 @@ fn strange_frames_stored_raw_decode_to_the_same_slot() {
     }
 }
 
-/// A body that a stranger made may mean anything, but it must not end the process.
+/// A crafted body may decode to anything, but must not crash the process.
 #[test]
 fn strange_body_with_right_checksums_does_not_panic() {
     let mut panics = Vec::new();
@@ -250,7 +250,7 @@ fn strange_reserved_byte_of_a_header_is_an_unknown_format() {
     }
 }
 
-/// Fields whose objects are maps: any name may stand in them.
+/// Fields that hold maps with arbitrary keys.
 const MAPS: [&str; 9] = [
     "config",
     "settings",
@@ -263,7 +263,7 @@ const MAPS: [&str; 9] = [
     "parts",
 ];
 
-/// Puts a field that nobody knows into every object, one at a time.
+/// Adds an unknown field to every object, one at a time.
 fn with_unknown_field(value: &Value, out: &mut Vec<Value>, place: &dyn Fn(Value) -> Value) {
     match value {
         Value::Object(fields) => {
@@ -407,7 +407,7 @@ fn strange_frames_are_corrupted() {
         });
         refused("a frame of another type", &more, "frame type");
     }
-    // Rows that are no deleted ids: more columns than one.
+    // More than one column, so not a list of deleted ids.
     let mut columns = good.clone();
     columns[5].content = good[1].content.clone();
     refused("rows as deletes", &columns, "deleted ids");

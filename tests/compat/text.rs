@@ -27,8 +27,8 @@ fn schema() -> NamespaceSchema {
     schema
 }
 
-/// Words between single spaces, so that no rule of analysis is needed to cut them: word `n` is in every `n`th row, as
-/// often as the row's number has it as a factor.
+/// Space-separated words, so that tokenization is trivial: word `n` occurs in every `n`th row, as many times as `n` divides the
+/// row number.
 fn text(row: u64) -> Option<String> {
     let factors = |n: u64| {
         let mut rest = row;
@@ -59,7 +59,7 @@ fn sealed() -> SealedSegment {
     seal(&[batch()], &schema()).expect("the rows can be sealed")
 }
 
-/// What an index of these rows comes to.
+/// The expected totals of an index of these rows.
 fn sums(batch: &RecordBatch) -> Vec<u64> {
     let cut = |text: &str, each: &mut dyn FnMut(&str)| text.split(' ').for_each(each);
     let made = build_text(std::slice::from_ref(batch), TITLE, 0, cut);
@@ -86,13 +86,12 @@ fn text_golden_holds_the_words_of_its_rows() {
     let (index, place) = golden();
     let rows = batch();
     prove(&index, &place, &sums(&rows)).expect("the golden holds the rows");
-    // What is compared can differ: other rows are told.
+    // Control: the comparison detects different rows.
     let others = rows.slice(1, rows.num_rows() - 1);
     prove(&index, &place, &sums(&others)).expect_err("other rows are told");
 }
 
-/// The corrupt twins: each flipped bit is told by the sums, and whoever reads past them gets an error or other words,
-/// never a panic.
+/// Checksums detect every flipped bit; an unverified read returns an error or other terms, but never panics.
 #[test]
 fn text_golden_with_any_damage_is_told() {
     let (index, place) = golden();

@@ -1,4 +1,4 @@
-//! What the goldens hold, written out: no rule of the engine is asked, so only the format is compared.
+//! The expected values of the goldens, spelled out without engine logic so that only the format is tested.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -148,8 +148,7 @@ fn keyed() -> KeyedRequest {
     }
 }
 
-/// A state with something in every field.
-/// A state of a namespace that was deleted and restored.
+/// The state of a namespace that was deleted and restored.
 pub(crate) fn state_restored() -> State {
     State {
         restored: Some(3),
@@ -165,6 +164,7 @@ pub(crate) fn state_linked() -> State {
     }
 }
 
+/// A state with every field populated.
 pub(crate) fn state() -> State {
     let block = |number, first_seq, slots, nonce| Block {
         number,
@@ -208,7 +208,7 @@ pub(crate) fn state() -> State {
     }
 }
 
-/// A header with `body_bytes` left out: the body says it.
+/// A header without `body_bytes`, which is derived from the body.
 fn header(seq: u64, block: u64, idx: u32) -> SlotHeader {
     SlotHeader {
         seq: WalSeq(seq),
@@ -381,7 +381,7 @@ fn inline_bitmap() -> BitmapPlace {
     BitmapPlace::Inline(deletions::to_text(&bitmap()))
 }
 
-/// Rows of a segment that are gone, encoded.
+/// An encoded deletion bitmap.
 pub(crate) fn bitmap() -> Vec<u8> {
     deletions::encode(&[1, 5, 70_000].into_iter().collect())
 }
@@ -418,7 +418,7 @@ fn segment(claim: u64, n: u32, deletions: Deletions) -> Segment {
     }
 }
 
-/// A state with segments: none, some and many of their rows gone.
+/// A state whose segments have no, few and many deleted rows.
 pub(crate) fn state_with_segments() -> State {
     let gone = |generation, rows, bitmap| Deletions {
         generation,
@@ -436,7 +436,7 @@ pub(crate) fn state_with_segments() -> State {
     }
 }
 
-/// A state with an attribute that is searched for its text, and a segment with an index of an older analysis.
+/// A state with a full-text attribute, and a segment indexed by an older analyzer.
 pub(crate) fn state_with_text() -> State {
     let mut state = state_with_segments();
     let plain = Analysis {
@@ -467,7 +467,7 @@ pub(crate) fn state_with_text() -> State {
     state
 }
 
-/// A state two segments of which are being merged.
+/// A state with two segments being merged.
 pub(crate) fn state_merging() -> State {
     let mut state = state_with_segments();
     state.claims.insert(WalSeq(5), ClaimKind::Compact);
@@ -476,7 +476,7 @@ pub(crate) fn state_merging() -> State {
     state
 }
 
-/// A flush with a segment, and deletions of both places in older ones.
+/// A flush with a new segment, and both inline and external deletions for older ones.
 pub(crate) fn flush_slot() -> Slot {
     let update = |n, base, rows, bitmap| DeletionUpdate {
         segment: SegmentId {
@@ -531,7 +531,7 @@ pub(crate) fn merge_claim_slot() -> Slot {
     }
 }
 
-/// The merge of those two into one, rows of which died while it was made.
+/// The merge of those two segments, with rows deleted while it ran.
 pub(crate) fn compact_slot() -> Slot {
     let input = |n, generation| MergeInput {
         segment: merged_id(n),
@@ -553,7 +553,7 @@ pub(crate) fn compact_slot() -> Slot {
     }
 }
 
-/// A segment of the flush before gets an index built later; one attribute has none still.
+/// An index build for a segment of the earlier flush; one attribute remains unindexed.
 pub(crate) fn index_build_slot() -> Slot {
     let segment = segment(7, 0, Deletions::default());
     let built = IndexUpdate {

@@ -1,4 +1,4 @@
-//! Two servers that flush, merge and collect garbage of one namespace all the time, each as if it were alone.
+//! Two servers that continuously flush, merge and garbage-collect one namespace without coordination.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -14,7 +14,7 @@ use crate::server::{Process, sleep};
 
 const NAMESPACE: &str = "beside";
 const WRITERS_EACH: u64 = 2;
-/// Seconds of the test command; `ELACSYM_TEST_BESIDE_SECONDS` asks for more.
+/// Duration of a default run; override with `ELACSYM_TEST_BESIDE_SECONDS`.
 const SECONDS: u64 = 5;
 const AUDIT_EVERY: Duration = Duration::from_secs(1);
 
@@ -84,7 +84,7 @@ fn two_servers_that_flush_merge_and_collect_at_once_waste_work_at_most() {
     audit(&client, &mut journals, "after garbage was collected");
 }
 
-/// Asks for an operation until told to stop: it may come second, and is never refused otherwise.
+/// Requests an operation until stopped; it may fail only by losing a race.
 fn ask_until_stopped(client: &Client, operation: &str, stop: &AtomicBool) {
     while !stop.load(Ordering::SeqCst) {
         let answer = client.operate(operation).expect("a living server answers");

@@ -14,7 +14,7 @@ use crate::server::{Process, Server, run_with, sleep};
 use crate::store::Store;
 
 const NAMESPACE: &str = "kill";
-/// Longest time before a fault, and longest pause: beyond the patience for claims and their grace in `FLUSHING`.
+/// Maximum time before a fault, and maximum pause, which exceeds the claim timeout and grace in `FLUSHING`.
 const MS_MAX: (u64, u64) = (300, 700);
 
 #[test]
@@ -84,7 +84,7 @@ fn client(server: &Server) -> Client {
     Client::new(&server.url, NAMESPACE)
 }
 
-/// Strikes the first server while each journal writes through one of the two.
+/// Injects a fault into the first server while each journal writes through one of the two.
 fn under_load(
     servers: &mut [Server; 2],
     journals: &mut [Journal],

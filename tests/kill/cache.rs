@@ -1,4 +1,4 @@
-//! What may happen to the folder of a cache while it is used: no answer is wrong, and none is missing.
+//! Faults in a live cache directory must cause neither wrong results nor failed queries.
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
@@ -16,11 +16,11 @@ use crate::server::{Process, Server, sleep};
 use crate::unwritable::{files, large_row};
 
 const NAMESPACE: &str = "cached";
-/// Twice what the smallest cache has in memory, so that the folder is needed.
+/// Twice the smallest memory cache, so that the disk cache is used.
 const ROWS: u64 = 192;
 const TEXT_BYTES: usize = 128 << 10;
 const READERS: u64 = 4;
-/// Answers before something happens to the folder, and after it.
+/// Responses before the fault, and after it.
 const ANSWERS: u64 = 2 * ROWS;
 
 fn text_of(id: u64) -> String {
@@ -29,7 +29,7 @@ fn text_of(id: u64) -> String {
     text.expect("a text").to_owned()
 }
 
-/// A bucket of more than memory keeps.
+/// Fills a bucket beyond the size of the memory cache.
 fn bucket(directory: &Path) -> Vec<String> {
     let server = Server::start(directory);
     let client = Client::new(&server.url, NAMESPACE);
@@ -50,7 +50,7 @@ fn serve(wrapper: &[&str], directory: &Path, folder: &Path) -> Server {
     Process::start_under(wrapper, directory, &[], &settings).serving()
 }
 
-/// Reads rows by several clients, has something happen to the folder in the middle, and checks every answer.
+/// Reads rows from several clients, injects a fault midway, and checks every response.
 fn read_while(server: &Server, texts: &[String], happens: impl FnOnce()) {
     let (n_answers, ends) = (AtomicU64::new(0), AtomicBool::new(false));
     let reader = |first: u64| {
@@ -86,7 +86,7 @@ fn read_while(server: &Server, texts: &[String], happens: impl FnOnce()) {
     });
 }
 
-/// Parts that were read from the folder.
+/// Disk cache hits.
 fn found_on_disk(server: &Server) -> u64 {
     let answer = Client::new(&server.url, NAMESPACE).get("/metrics");
     let text = answer.body.as_str().expect("text");
@@ -95,7 +95,7 @@ fn found_on_disk(server: &Server) -> u64 {
     line.expect("the metric").parse().expect("a number")
 }
 
-/// Writes over a part of each page of each file.
+/// Overwrites part of every page of every file.
 fn damage(folder: &Path) {
     for (path, bytes) in files(folder) {
         let file = File::options().write(true).open(path).expect("a file");
@@ -118,7 +118,7 @@ fn cache_folder_damaged_or_deleted_under_load_costs_no_answer() {
             happens(&folder);
         });
         assert!(server.terminate().success(), "{name}");
-        // What is left of the folder is there at the next start.
+        // Restart on the remains of the cache directory.
         let server = serve(&[], directory.path(), &folder);
         read_while(&server, &texts, || ());
     }

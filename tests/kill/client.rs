@@ -1,24 +1,24 @@
-//! Requests to one server, and what came back.
+//! An HTTP client for one server.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde_json::{Value, json};
 
-/// Longer than the server ever takes: a request that reaches it was lost.
+/// Longer than the server ever takes, so a timeout means a lost request.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A whole answer.
+/// A complete response.
 #[derive(Debug)]
 pub(crate) struct Answer {
     pub(crate) status: u16,
     pub(crate) body: Value,
-    /// Of the header.
+    /// Taken from the response header.
     pub(crate) request_id: String,
     pub(crate) retry_after: bool,
 }
 
-/// One server, one namespace. The connections are its own.
+/// A client for one namespace on one server, with its own connections.
 #[derive(Debug)]
 pub(crate) struct Client {
     http: ureq::Agent,
@@ -43,7 +43,7 @@ impl Client {
         }
     }
 
-    /// Sends a write; an error means that whether it was applied is unknown.
+    /// Sends a write; an error means the outcome is unknown.
     pub(crate) fn try_write(&self, body: &Value) -> Result<Answer, ureq::Error> {
         self.post(&self.namespace, body)
     }
@@ -54,7 +54,7 @@ impl Client {
         send(request.header("idempotency-key", key), body)
     }
 
-    /// Sends a write that must succeed; returns the answer's body.
+    /// Sends a write that must succeed; returns the response body.
     pub(crate) fn write(&self, body: &Value) -> Value {
         let answer = self.try_write(body);
         let answer = answer.unwrap_or_else(|error| panic!("{body}: {error}"));
@@ -66,12 +66,12 @@ impl Client {
         self.write(&upsert_body(rows))
     }
 
-    /// Asks for a flush; an error means that no answer came.
+    /// Requests a flush; an error means no response.
     pub(crate) fn try_flush(&self) -> Result<Answer, ureq::Error> {
         self.operate("flush")
     }
 
-    /// Asks for an operation on the namespace; an error means that no answer came.
+    /// Requests a namespace operation; an error means no response.
     pub(crate) fn operate(&self, operation: &str) -> Result<Answer, ureq::Error> {
         let namespace = self.namespace.replace("/v2/", "/v1/");
         self.post(&format!("{namespace}/{operation}"), &json!({}))
@@ -83,7 +83,7 @@ impl Client {
         answer.unwrap_or_else(|error| panic!("read of {ids:?}: {error}"))
     }
 
-    /// As `try_read`; an error means that no answer came.
+    /// As `try_read`; an error means no response.
     pub(crate) fn ask_read(&self, ids: &[u64]) -> Result<Answer, ureq::Error> {
         let body = json!({
             "filters": ["id", "In", ids],
@@ -94,22 +94,22 @@ impl Client {
         self.query(&body)
     }
 
-    /// Sends a query; an error means that no answer came.
+    /// Sends a query; an error means no response.
     pub(crate) fn query(&self, body: &Value) -> Result<Answer, ureq::Error> {
         self.post(&format!("{}/query", self.namespace), body)
     }
 
-    /// Reads some ids, strongly; `None` if there is no such namespace.
+    /// Reads ids with strong consistency; `None` if there is no such namespace.
     pub(crate) fn read(&self, ids: &[u64]) -> Option<Values> {
         values_of(&self.try_read(ids))
     }
 
-    /// As `read`; an error means that no answer came.
+    /// As `read`; an error means no response.
     pub(crate) fn read_if_answered(&self, ids: &[u64]) -> Result<Option<Values>, ureq::Error> {
         Ok(values_of(&self.ask_read(ids)?))
     }
 
-    /// Drops the namespace; the status, or no answer.
+    /// Drops the namespace and returns the status; an error means no response.
     pub(crate) fn try_delete_namespace(&self) -> Result<u16, ureq::Error> {
         let answer = self.http.delete(&self.namespace).call()?;
         Ok(answer.status().as_u16())
@@ -124,19 +124,19 @@ impl Client {
         send(self.http.post(url), body)
     }
 
-    /// Asks an endpoint of the process.
+    /// Sends a GET to a server endpoint.
     pub(crate) fn get(&self, path: &str) -> Answer {
         let answer = self.http.get(format!("{}{path}", self.server)).call();
         read(answer.expect("an answer")).expect("a whole answer")
     }
 }
 
-/// What a read gave; `None` if there is no such namespace.
+/// The values in a read response; `None` if there is no such namespace.
 fn values_of(answer: &Answer) -> Option<Values> {
     if answer.status == 404 {
         return None;
     }
-    // A namespace that was made and never written to.
+    // The namespace was created but never written to.
     if answer.body["error"] == "attribute `v` not found" {
         return Some(Values::new());
     }
@@ -171,7 +171,7 @@ fn send(
     read(request.send(body.to_string())?)
 }
 
-/// The body that upserts rows of an id and its value.
+/// A body that upserts `(id, value)` rows.
 pub(crate) fn upsert_body(rows: &[(u64, u64)]) -> Value {
     let rows: Vec<Value> = rows.iter().map(row).collect();
     json!({"upsert_rows": rows, "distance_metric": "euclidean_squared"})

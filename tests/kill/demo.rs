@@ -6,7 +6,7 @@ use super::server::{Process, Server};
 
 /// Curl lines that `--demo` prints.
 const QUERIES: usize = 4;
-/// Lines it prints for one: a blank, a comment, the command.
+/// Lines printed per query: a blank, a comment, the command.
 const LINES: usize = 3;
 
 /// The address and the body of a printed curl line.
@@ -23,7 +23,7 @@ fn parsed(line: &str) -> (&str, &str) {
     }
 }
 
-/// What the printed queries answer, in their order.
+/// The results of the printed queries, in order.
 fn answers(server: &mut Server) -> Vec<Value> {
     let http = ureq::Agent::config_builder()
         .proxy(None)

@@ -19,15 +19,15 @@ const LARGE_BYTES: usize = 256 << 10;
 /// Room that the filler leaves for a few large rows, bytes.
 const LEFT_BYTES: usize = 3 * LARGE_BYTES;
 
-/// A file system of 4 MiB that lives as long as this value, over server processes.
+/// A 4 MiB file system that lives as long as this value, across server restarts.
 pub(crate) struct Disk {
     directory: TempDir,
-    /// Keeps the mount: ends when its standard input does.
+    /// Keeps the mount alive; exits when its standard input closes.
     holder: Child,
 }
 
 impl Disk {
-    /// `None` where the machine does not let us, after saying so.
+    /// Prints a notice and returns `None` if mounting is not permitted.
     pub(crate) fn mount(test: &str) -> Option<Self> {
         let directory = TempDir::new().expect("a directory");
         fs::create_dir(directory.path().join("disk")).expect("made");
@@ -62,7 +62,7 @@ impl Disk {
         drop(self.holder.stdin.take());
         let mut stderr = String::new();
         if let Some(mut pipe) = self.holder.stderr.take() {
-            // What it says is all we want; nothing is lost where it says nothing.
+            // Best effort: the output is only diagnostic.
             let _ = std::io::Read::read_to_string(&mut pipe, &mut stderr);
         }
         stderr.trim().to_owned()
@@ -79,12 +79,12 @@ impl Disk {
         self.root().join("data")
     }
 
-    /// The mount as processes see it that enter it.
+    /// The mount point inside the mount namespace.
     pub(crate) fn path(&self) -> PathBuf {
         self.directory.path().join("disk")
     }
 
-    /// The command that runs what follows it where the mount is.
+    /// A wrapper command that runs its arguments in the mount namespace.
     pub(crate) fn enter(&self) -> Vec<String> {
         let id = self.holder.id();
         [
@@ -110,7 +110,7 @@ impl Disk {
         self.process().serving()
     }
 
-    /// Fills the disk but for `left` bytes.
+    /// Fills the disk, leaving `left` bytes free.
     pub(crate) fn fill(&self, name: &str, left: usize) {
         let path = self.root().join(name);
         let mut file = File::create(&path).expect("an empty file");

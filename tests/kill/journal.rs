@@ -1,4 +1,4 @@
-//! What one writer was told: the audit's measure of what must be there, and what must not.
+//! A writer's record of responses, against which the audit checks the stored data.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -12,7 +12,7 @@ pub(crate) const IDS_PER_WRITER: u64 = 32;
 /// Rows of the largest batch.
 const BATCH_MAX: u64 = 8;
 
-/// One write: what it sets, and what it deletes. No id twice.
+/// The upserts and deletes of one write. Ids are distinct.
 #[derive(Debug, Clone)]
 struct Change {
     upserts: Vec<(u64, u64)>,
@@ -46,18 +46,18 @@ struct Keyed {
     change: Change,
 }
 
-/// How a row of keyed writes ended.
+/// The outcome of a series of keyed writes.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Ended {
     /// All were answered: acknowledged or refused.
     Done,
     /// 503 `outcome_unknown`: the last one may have happened.
     Unknown,
-    /// No answer.
+    /// No response.
     Gone,
 }
 
-/// One writer's ids: what was acknowledged, and the one write whose answer never came.
+/// A writer's acknowledged values, and its one unanswered write.
 #[derive(Debug, Clone)]
 pub(crate) struct Journal {
     first_id: u64,
@@ -65,7 +65,7 @@ pub(crate) struct Journal {
     unanswered: Option<Change>,
     /// The last unanswered keyed write, until it is settled.
     unsettled: Option<Keyed>,
-    /// Values are never used twice, so that a stale one is known for what it is.
+    /// Values are never reused, so a stale one is recognisable.
     next_value: u64,
     random: Random,
     pub(crate) acknowledgements: u64,
@@ -105,7 +105,7 @@ impl Journal {
         }
     }
 
-    /// Writes until told to stop, to a server that lives.
+    /// Writes to a healthy server until stopped.
     pub(crate) fn write_until_stopped(&mut self, client: &Client, stop: &AtomicBool) {
         while !stop.load(Ordering::SeqCst) {
             if let Err(error) = self.write(client) {
@@ -114,7 +114,7 @@ impl Journal {
         }
     }
 
-    /// Makes one write; an error means that no answer came.
+    /// Sends one write; an error means no response.
     fn write(&mut self, client: &Client) -> Result<(), String> {
         let change = self.choose();
         let body = change.body();
@@ -132,11 +132,11 @@ impl Journal {
         }
     }
 
-    /// Makes keyed writes until one has no certain outcome.
+    /// Sends keyed writes until one has an unknown outcome.
     pub(crate) fn write_keyed(&mut self, client: &Client, writes: u64) -> Ended {
         for _ in 0..writes {
             let change = self.choose_visible();
-            // Values are never used twice, so neither is this.
+            // Values are unique, so this key is too.
             let key = format!(
                 "{}-{}-{}",
                 self.first_id,
@@ -168,8 +168,8 @@ impl Journal {
         Ended::Done
     }
 
-    /// Sends the write of unknown outcome again with its key, writes newer values over it, sends it once
-    /// more: it must come to one application, and the newer values must stay.
+    /// Retries the write of unknown outcome with its key, overwrites it, and retries again: it must be applied exactly once,
+    /// and the newer values must survive.
     pub(crate) fn settle(&mut self, client: &Client) {
         let Some(Keyed { key, change }) = self.unsettled.take() else {
             return;
@@ -198,7 +198,7 @@ impl Journal {
         assert_eq!(send(), first, "a repetition is another commit: {body}");
     }
 
-    /// A write whose having been applied can be seen: a delete of what is not there cannot.
+    /// Picks a write with an observable effect, unlike a delete of an absent id.
     fn choose_visible(&mut self) -> Change {
         loop {
             let change = self.choose();
@@ -232,8 +232,8 @@ impl Journal {
         change
     }
 
-    /// Checks what a strong read gave of this writer's ids: every acknowledged write, and of the unanswered
-    /// one all or nothing. What was read once must stay: from here on it counts as acknowledged.
+    /// Checks a strong read of this writer's ids: it must show every acknowledged write, and all or none of the unanswered one.
+    /// A value that has been read counts as acknowledged from then on.
     pub(crate) fn audit(&mut self, read: &Values) -> Result<(), Difference> {
         let ids = self.first_id..self.first_id + IDS_PER_WRITER;
         let read: Values = read.range(ids).map(|(&id, &value)| (id, value)).collect();
@@ -255,14 +255,14 @@ impl Journal {
     }
 }
 
-/// What an audit found wrong.
+/// The discrepancies found by an audit.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Difference {
     /// Ids without the value that was acknowledged.
     pub(crate) lost: u64,
     /// Ids with a value that was not acknowledged.
     pub(crate) phantom: u64,
-    /// Each of them.
+    /// A description of each discrepancy.
     pub(crate) what: String,
 }
 

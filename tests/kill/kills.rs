@@ -16,22 +16,22 @@ use crate::server::{Process, Server, run, sleep};
 
 const NAMESPACE: &str = "kill";
 const WRITERS: u64 = 4;
-/// Kills of the test command; `ELACSYM_TEST_KILLS` asks for more.
+/// Kills in a default run; override with `ELACSYM_TEST_KILLS`.
 const KILLS: u64 = 25;
 /// Set `ELACSYM_TEST_KILL_SEED` for another sequence of instants and writes.
 const SEED: u64 = 20_260_101;
 /// Kills on one directory; then a fresh one, so that the log read at each start stays short.
 const KILLS_PER_DIRECTORY: u64 = 25;
-/// Kills of one server beside another that goes on.
+/// Kills of one server while another keeps running.
 const KILLS_OF_ONE: u64 = 10;
 /// The longest that writers run before a kill.
 const LIFE_MS_MAX: u64 = 400;
-/// The longest that a start is given where it is the start that is killed.
+/// The longest delay before a kill during startup.
 const START_MS_MAX: u64 = 40;
-/// One audit in this many is also made through a process that never served before.
+/// Every n-th audit is repeated through a cold process.
 const COLD_AUDIT_EVERY: u64 = 4;
 
-/// Flushes all the time, short logs, garbage that goes at once, and no respect for the claims of the dead: lives are short here.
+/// Continuous flushes, short logs, immediate garbage collection and quick claim expiry, since processes are short-lived.
 pub(crate) const FLUSHING: [&str; 9] = [
     "flush.age_ms=50",
     "flush.keep_blocks=0",
@@ -70,7 +70,7 @@ fn kill_at_random_instants_loses_no_acknowledged_write() {
     assert!(enough, "fewer than half of the kills met a flush");
 }
 
-/// What a run came to; printed at its end, also at a bad one.
+/// The statistics of a run; printed at its end, even on failure.
 #[derive(Debug)]
 struct Campaign {
     seed: u64,
@@ -108,7 +108,7 @@ impl Drop for Campaign {
         } else {
             "release"
         };
-        // Not by a macro: the test harness would keep it to itself.
+        // Not a print macro, whose output the test harness would capture.
         let _ = writeln!(
             std::io::stderr(),
             "| {build} | {} | {} | {} | {} | {} | {} | {} |",
@@ -158,7 +158,7 @@ fn kill_in_one_directory(kills: u64, random: &mut Random, campaign: &mut Campaig
     campaign.count(&journals);
 }
 
-/// Collects garbage twice, with no server at work: nothing must be left then that nothing refers to.
+/// Collects garbage twice with no server running; no unreferenced object may remain.
 pub(crate) fn nothing_else_is_left(directory: &Path, kills: u64) {
     let url = format!("file://{}", directory.join("data").display());
     let now = [
@@ -177,8 +177,8 @@ pub(crate) fn nothing_else_is_left(directory: &Path, kills: u64) {
     }
 }
 
-/// Lets all writers write, each on its own connection, for as long as the server is to live, and a reader
-/// read what never goes back. Gives whether the kill left a flush unanswered.
+/// Runs the writers, each on its own connection, and a reader that checks monotonicity, then kills the server. Returns whether
+/// the kill left a flush unanswered.
 fn write_and_kill(
     server: &mut Server,
     journals: &mut [Journal],
@@ -199,15 +199,15 @@ fn write_and_kill(
             });
         }
         sleep(life);
-        // Before the kill: whoever misses an answer because of it finds this set.
+        // Set before the kill, so that any client that loses a response sees it.
         killing.store(true, Ordering::SeqCst);
         server.kill();
         flusher.join().expect("a flusher")
     })
 }
 
-/// Flushes until the server no longer answers; whether it was a flush that was not answered. There is
-/// always something to flush.
+/// Flushes until the server stops responding; returns whether the unanswered request was a flush. There is always something to
+/// flush.
 fn flush_until_killed(client: &Client, killing: &AtomicBool) -> bool {
     let mut flushed = None;
     loop {
@@ -226,7 +226,7 @@ fn flush_until_killed(client: &Client, killing: &AtomicBool) -> bool {
     }
 }
 
-/// Reads strongly until the server no longer answers: values of an id only rise, from one read to the next.
+/// Issues strong reads until the server stops responding; the value of an id must never decrease.
 fn read_until_killed(client: &Client, ids: &[u64], seen: &mut Values, killing: &AtomicBool) {
     loop {
         match client.read_if_answered(ids) {
@@ -252,7 +252,7 @@ fn kill_while_starting(directory: &Path, life: Duration) {
     process.kill();
 }
 
-/// Compares what a strong read gives with what every journal holds; panics where they differ.
+/// Compares a strong read with every journal; panics on a mismatch.
 pub(crate) fn audit(client: &Client, journals: &mut [Journal], when: &str) {
     if let Err(difference) = compare(client, journals) {
         panic!("{when}: {}", difference.what);
@@ -261,7 +261,7 @@ pub(crate) fn audit(client: &Client, journals: &mut [Journal], when: &str) {
 
 fn compare(client: &Client, journals: &mut [Journal]) -> Result<(), Difference> {
     let ids: Vec<u64> = journals.iter().flat_map(Journal::ids).collect();
-    // No namespace: right only if nothing was ever acknowledged, as the comparison says.
+    // A missing namespace is valid only if nothing was acknowledged, which the comparison checks.
     let read: Values = client.read(&ids).unwrap_or_default();
     journals
         .iter_mut()
@@ -291,7 +291,7 @@ fn kill_of_one_of_two_servers_loses_no_acknowledged_write() {
                 let stop = &stop;
                 scope.spawn(move || journal.write_until_stopped(&client, stop));
             }
-            // Stops the others also where a check of this thread fails.
+            // Stops the other threads even if an assertion fails here.
             let _stop = StopOnDrop(&stop);
             write_and_kill(&mut victim, of_victim, &mut seen, life);
             let when = format!("by the survivor, still written to, after kill {kill}");
@@ -331,7 +331,7 @@ fn server_stops_cleanly_on_sigterm() {
     assert_eq!(read, Some(Values::from([(1, 10)])));
 }
 
-/// A number of the environment, for runs by hand.
+/// Reads a number from the environment, for manual runs.
 #[allow(
     clippy::disallowed_methods,
     reason = "a setting of this test, not of the server: its processes get an empty environment"

@@ -1,4 +1,4 @@
-//! What a killed server leaves unflushed is found by another, without a request.
+//! Another server finds a killed server's unflushed rows without being asked.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use crate::server::{Process, sleep};
 
 const NAMESPACE: &str = "left";
 const WRITES: u64 = 20;
-/// How long something is waited for that takes a second or two: ticks of `TICK`.
+/// Timeout, in `TICK`s, for events that normally take a second or two.
 const TICKS: u32 = 3_000;
 const TICK: Duration = Duration::from_millis(20);
 
@@ -56,7 +56,7 @@ fn wait_for(what: &str, is_so: impl Fn() -> bool) {
     panic!("{what} never came");
 }
 
-/// Whole objects below a folder whose names end so.
+/// Counts the complete objects under `folder` with this suffix.
 fn count(folder: &Path, end: &str) -> usize {
     let mut folders: Vec<PathBuf> = vec![folder.to_owned()];
     let mut n = 0;

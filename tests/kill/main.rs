@@ -1,8 +1,8 @@
-//! The real server in real processes: killed at random instants, struck at every failpoint, two on one
-//! directory that work against each other, stopped cleanly, on a full disk and on directories that take no writes.
+//! Tests of real server processes: random kills, every failpoint, two servers competing on one directory, clean shutdown, full
+//! disks and unwritable directories.
 //!
-//! `server.rs` starts and ends processes, `client.rs` sends requests, `journal.rs` knows what must be there.
-//! Failpoints exist where debug assertions do, in the server as in these tests.
+//! `server.rs` manages processes, `client.rs` sends requests, `journal.rs` tracks the expected data. Failpoints require debug
+//! assertions, in both the server and these tests.
 
 mod beside;
 mod bucket;

@@ -1,4 +1,4 @@
-//! A server process, from its start to its end.
+//! The lifecycle of a server process.
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader};
@@ -11,13 +11,12 @@ use std::time::Duration;
 
 /// The server.
 pub(crate) const BINARY: &str = env!("CARGO_BIN_EXE_elacsym");
-/// How long a process that was asked to stop is waited for: ticks of `TICK`.
+/// Shutdown timeout, in `TICK`s.
 const STOP_TICKS: u32 = 3_000;
-/// How long a process is waited for until it says where it listens: well under a second where nothing else
-/// runs.
+/// Timeout for a process to print its listen address, which takes well under a second on an idle machine.
 const START_MAX: Duration = Duration::from_secs(60);
 const TICK: Duration = Duration::from_millis(10);
-/// What a failure shows of the process's standard error, bytes.
+/// Bytes of the process's standard error shown on failure.
 const STDERR_SHOWN: usize = 8 << 10;
 
 /// Sleeps.
@@ -29,7 +28,7 @@ pub(crate) fn sleep(duration: Duration) {
     std::thread::sleep(duration);
 }
 
-/// Runs a command to its end: its status, and what it printed.
+/// Runs a command to completion; returns its status and output.
 pub(crate) fn run(directory: &Path, arguments: &[&str]) -> (ExitStatus, String) {
     run_with(directory, &[], arguments)
 }
@@ -74,7 +73,7 @@ impl Process {
         Self::start_under(&[], directory, environment, settings)
     }
 
-    /// As `start_with`, by a command that ends in running what follows it.
+    /// As `start_with`, under a wrapper command.
     pub(crate) fn start_under(
         wrapper: &[&str],
         directory: &Path,
@@ -92,7 +91,7 @@ impl Process {
         Self::spawn(&[], directory, &[], arguments)
     }
 
-    /// Starts a server on the bucket `data` by a command that ends in running what follows it.
+    /// Starts a server on the bucket `data`, under a wrapper command.
     pub(crate) fn start_by(wrapper: &[&str], directory: &Path, data: &Path) -> Self {
         let url = format!("file://{}", data.display());
         Self::spawn(wrapper, directory, &[], &["--storage-url", &url])
@@ -112,7 +111,7 @@ impl Process {
             .args(words)
             .args(["serve", "--listen", "127.0.0.1:0"])
             .args(arguments)
-            // Neither settings nor proxies of whoever runs the tests.
+            // Do not inherit settings or proxies.
             .env_clear()
             .envs(environment.iter().copied())
             .current_dir(directory)
@@ -124,7 +123,7 @@ impl Process {
         Self { child, stderr }
     }
 
-    /// Waits until it says where it listens, or panics after `START_MAX`.
+    /// Waits for the listen address, or panics after `START_MAX`.
     pub(crate) fn serving(mut self) -> Server {
         let stdout = self.child.stdout.take().expect("piped above, taken once");
         let (sender, receiver) = mpsc::channel();
@@ -133,7 +132,7 @@ impl Process {
             let mut stdout = BufReader::new(stdout);
             let mut line = String::new();
             let read = stdout.read_line(&mut line);
-            // Fails only where nobody waits any more.
+            // Fails only if the receiver has timed out.
             let _ = sender.send((read, line, stdout));
         });
         let Ok((read, line, stdout)) = receiver.recv_timeout(START_MAX) else {
@@ -150,13 +149,13 @@ impl Process {
         }
     }
 
-    /// Waits for a process that cannot serve: its status, and what it wrote to standard error.
+    /// Waits for a process that fails to start; returns its status and standard error.
     pub(crate) fn ended(mut self) -> (ExitStatus, String) {
         let status = self.wait_for_end();
         (status, self.stderr())
     }
 
-    /// SIGKILL, and waits until it is gone.
+    /// Sends SIGKILL and waits for the exit.
     pub(crate) fn kill(&mut self) {
         if let Some(status) = self.child.try_wait().expect("a child of ours") {
             panic!("the server ended by itself: {status}\n{}", self.stderr());
@@ -165,7 +164,7 @@ impl Process {
         self.child.wait().expect("a child of ours");
     }
 
-    /// Waits until it ends by itself.
+    /// Waits for the process to exit.
     pub(crate) fn wait_for_end(&mut self) -> ExitStatus {
         for _ in 0..STOP_TICKS {
             if let Some(status) = self.child.try_wait().expect("a child of ours") {
@@ -176,7 +175,7 @@ impl Process {
         panic!("still runs\n{}", self.stderr());
     }
 
-    /// Waits until it has written a line to standard error that starts so.
+    /// Waits for a line on standard error that begins with `start`.
     pub(crate) fn says(&self, start: &str) {
         for _ in 0..STOP_TICKS {
             let text = fs::read_to_string(&self.stderr).unwrap_or_default();
@@ -188,7 +187,7 @@ impl Process {
         panic!("never said `{start}`\n{}", self.stderr());
     }
 
-    /// The end of what it wrote to standard error.
+    /// The last part of standard error.
     pub(crate) fn stderr(&self) -> String {
         let text = fs::read(&self.stderr).unwrap_or_default();
         let from = text.len().saturating_sub(STDERR_SHOWN);
@@ -222,7 +221,7 @@ impl Server {
         Process::start(directory).serving()
     }
 
-    /// The next line of what it prints; waits for it.
+    /// Waits for the next line of standard output.
     pub(crate) fn printed_line(&mut self) -> String {
         let mut line = String::new();
         self.stdout.read_line(&mut line).expect("standard output");
@@ -242,7 +241,7 @@ impl Server {
         assert!(sent.success(), "kill {signal}: {sent}");
     }
 
-    /// SIGTERM, and waits until it is gone.
+    /// Sends SIGTERM and waits for the exit.
     pub(crate) fn terminate(mut self) -> ExitStatus {
         self.signal("-TERM");
         let ended = self.process.wait_for_end();

@@ -1,4 +1,4 @@
-//! Two servers on one directory: neither knows of the other but through the bucket.
+//! Two servers on one directory, coordinating only through the bucket.
 
 use std::sync::Barrier;
 use std::thread;
@@ -44,11 +44,11 @@ fn two_servers_on_one_directory_see_each_acknowledged_write_at_once() {
     }
 }
 
-/// Writes two ids of its own, by turns through each server, and reads each write through the other.
+/// Writes two private ids through alternating servers, and reads each write through the other.
 fn write_here_read_there(nodes: &[Client; 2], writer: u64) {
     for value in 0..WRITES {
         let id = writer * 2 + value % 2;
-        // Turns of two, so that each id is written through both.
+        // Switch every two writes, so that each id is written through both.
         let here = ((value / 2) % 2) as usize;
         nodes[here].upsert(&[(id, value)]);
         let read = nodes[1 - here].read(&[id]);
@@ -63,7 +63,7 @@ fn write_here_read_there(nodes: &[Client; 2], writer: u64) {
 #[test]
 fn insert_only_writes_of_one_id_apply_once() {
     let (_directory, servers) = two_servers();
-    // The first id also decides who creates the namespace.
+    // The first id also races to create the namespace.
     for id in [1, 2] {
         let barrier = Barrier::new(INSERTS as usize);
         let barrier = &barrier;
@@ -90,7 +90,7 @@ fn insert_only_writes_of_one_id_apply_once() {
     }
 }
 
-/// Inserts a row if its id is not there; returns how many rows that made.
+/// Inserts a row if its id is absent; returns the number of rows inserted.
 fn insert(node: &Client, id: u64, value: u64) -> u64 {
     let mut body = upsert_body(&[(id, value)]);
     body["upsert_condition"] = json!(["id", "Eq", null]);

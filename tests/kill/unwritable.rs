@@ -1,4 +1,4 @@
-//! Directories that take no writes, or take them no more: a clear refusal, nothing changed, reads go on.
+//! Directories that are or become unwritable: writes fail clearly, nothing changes, and reads continue.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
@@ -15,10 +15,10 @@ use crate::server::{BINARY, Process, Server, sleep};
 const NAMESPACE: &str = "unwritable";
 /// Bytes of a row that is larger than the largest file allowed.
 const LARGE_BYTES: usize = 3 << 20;
-/// Somebody who is not root.
+/// An unprivileged user id.
 const NOBODY: u32 = 65_534;
 
-/// A row of an id, its value and `bytes` of text that no compression makes small.
+/// A row with an id, a value and `bytes` of incompressible text.
 pub(crate) fn large_row(id: u64, value: u64, bytes: usize) -> Value {
     let mut row = json!({"id": id, "v": value, "vector": [id, value, 0.5, -1.0]});
     let mut random = Random::new(id);
@@ -32,7 +32,7 @@ pub(crate) fn large_row(id: u64, value: u64, bytes: usize) -> Value {
     json!({"upsert_rows": [row], "schema": schema, "distance_metric": "euclidean_squared"})
 }
 
-/// Checks that a write is refused as by a store that takes none, for `cause`; returns the message.
+/// Checks that a write fails because the store is unwritable, for `cause`; returns the message.
 pub(crate) fn refused(client: &Client, body: &Value, cause: &str) -> String {
     let answer = client.try_write(body).expect("an answer");
     let shown = &answer.body;
@@ -47,7 +47,7 @@ pub(crate) fn refused(client: &Client, body: &Value, cause: &str) -> String {
     message.to_owned()
 }
 
-/// Checks what the process says of itself while its store takes no writes: it lives, serves and is degraded.
+/// Checks that a server with an unwritable store reports itself live, ready and degraded.
 pub(crate) fn says_degraded(client: &Client, cause: &str) {
     let health = client.get("/health");
     let shown = &health.body;
@@ -76,7 +76,7 @@ pub(crate) fn recovers(client: &Client) {
     panic!("still degraded: {}", client.get("/health").body);
 }
 
-/// All files below a directory, with their sizes, but dirty hints: they come and go by themselves.
+/// All files under `root` with their sizes, except dirty hints, which change in the background.
 pub(crate) fn files(root: &Path) -> Vec<(PathBuf, u64)> {
     let mut todo = vec![root.to_owned()];
     let mut found = Vec::new();
@@ -98,7 +98,7 @@ pub(crate) fn files(root: &Path) -> Vec<(PathBuf, u64)> {
     found
 }
 
-/// Whether `wrapper` can run the server here; else says why the test is skipped.
+/// Whether `wrapper` can run the server here; if not, prints why the test is skipped.
 pub(crate) fn can_run(test: &str, wrapper: &[&str]) -> bool {
     let mut words = wrapper.iter().copied().chain([BINARY, "--version"]);
     let command = Command::new(words.next().expect("a wrapper"))
@@ -155,7 +155,7 @@ fn write_over_the_file_size_limit_is_refused_and_smaller_ones_go_on() {
     assert_eq!(client.read(&[1, 2, 3]), Some(acknowledged));
 }
 
-/// What runs the server as somebody whom permissions bind, with a directory of theirs; root is nobody such.
+/// A wrapper that runs the server as an unprivileged user who owns `directory`, since root bypasses permissions.
 fn bound_by_permissions(test: &str, directory: &Path) -> Option<Vec<&'static str>> {
     if fs::metadata(directory).expect("it is there").uid() != 0 {
         return Some(Vec::new());
@@ -246,7 +246,7 @@ fn start_on_a_directory_that_takes_no_writes_serves_what_is_there() {
     assert_eq!(client.read(&[1]), Some(Values::from([(1, 12)])));
 }
 
-/// Checks that a start fails, saying where and why, and not by a panic.
+/// Checks that startup fails with the path and cause, without panicking.
 fn start_fails(wrapper: &[&str], directory: &Path, data: &Path, cause: &str) {
     let (status, stderr) = Process::start_by(wrapper, directory, data).ended();
     assert_eq!(status.code(), Some(1), "{status}: {stderr}");
@@ -284,7 +284,7 @@ fn start_on_a_new_directory_that_takes_no_writes_fails_with_its_name() {
     if wrapper.is_empty() {
         start_fails(&wrapper, directory.path(), &data, "Permission denied");
     } else {
-        // Made by root, so closed to the server already.
+        // Created by root, so already inaccessible to the server.
         start_fails(&wrapper, directory.path(), &data, "Permission denied");
         let below = data.join("below");
         start_fails(&wrapper, directory.path(), &below, "Permission denied");

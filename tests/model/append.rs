@@ -1,4 +1,4 @@
-//! The append of an entry, step by step: what the store answers, and what a commit does to its node.
+//! The steps of an append: the store's responses, and the effect of a commit on its node.
 
 use std::sync::Arc;
 

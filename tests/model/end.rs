@@ -1,4 +1,4 @@
-//! How a dropped namespace ends: its log says so for ever, one manifest stands for all of it, and the rest goes.
+//! Removal of a dropped namespace: its log ends permanently, one manifest remains, and the rest is deleted.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use crate::system::System;
 use crate::world::{Manifest, World};
 
 impl System {
-    /// Whether what is left of a namespace may be removed.
+    /// Whether a namespace's remaining objects may be removed.
     pub fn may_remove(&self, state: &State) -> bool {
         match state.life {
             Life::Live => false,
@@ -20,7 +20,7 @@ impl System {
         }
     }
 
-    /// Removes one more object: manifests before the log, which has the newest slots for as long as nodes trust proofs.
+    /// Removes one object: manifests first, then the log, whose newest slots stay while nodes may still trust proofs.
     pub fn remove(&self, world: &mut World, node: &mut Node) {
         let end = node.state.seq.0;
         node.phase = Phase::Remove;
@@ -31,7 +31,7 @@ impl System {
         } else if world.head.is_some() {
             world.head = None;
         } else if self.trusts_old_proofs(world) {
-            // Another tick has to come.
+            // Wait for another tick.
         } else if world.slots.pop_first().is_none() {
             node.finish();
         }

@@ -1,4 +1,4 @@
-//! What a flusher does: uploads, manifests, the floor of a truncation, and its deletions.
+//! Flusher steps: uploads, manifests, the truncation floor, and deletions.
 
 use std::sync::Arc;
 
@@ -63,7 +63,7 @@ impl System {
         };
         world.slots.remove(&slot);
         if !self.is(Mutation::DuplicateBeyondGrace) {
-            // The grace is longer than the store may take to execute a request once more.
+            // The grace period outlasts any duplicate execution of a request.
             world.flights.retain(|flight| !flight.again);
         }
         node.phase = Phase::Delete { last };

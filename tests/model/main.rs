@@ -32,7 +32,7 @@ use stateright::{Checker, HasDiscoveries, Model};
 use system::{Action, System};
 use world::World;
 
-/// What an exploration found.
+/// The result of an exploration.
 struct Found {
     states: usize,
     seconds: f64,
@@ -44,10 +44,10 @@ struct Found {
 trait Explored:
     Model<State: Clone + Debug + Hash + PartialEq + Send + Sync, Action: Send + Sync>
 {
-    /// What is wrong with a world.
+    /// The invariant that a world violates, if any.
     fn violation(world: &Self::State) -> Option<&'static str>;
 
-    /// What a step does to a world, for people.
+    /// Describes an action for a counterexample trace.
     fn tell(world: &Self::State, action: &Self::Action) -> String;
 }
 
@@ -116,7 +116,7 @@ fn is_full() -> bool {
     std::env::var("ELACSYM_TEST_MODEL").is_ok_and(|bound| bound == "full")
 }
 
-/// How many states of each scenario are explored, and for how long at most.
+/// State and time limits per scenario.
 fn bounds() -> (usize, Duration) {
     match is_full() {
         true => (5_000_000, Duration::from_secs(60)),
@@ -124,7 +124,7 @@ fn bounds() -> (usize, Duration) {
     }
 }
 
-/// Explores scenarios that nothing is broken in.
+/// Asserts that unmutated scenarios are safe.
 fn all_are_safe(explored: impl Iterator<Item = (&'static str, Found)>) {
     let mut failures = Vec::new();
     let mut completed = 0;
@@ -150,7 +150,7 @@ fn all_are_safe(explored: impl Iterator<Item = (&'static str, Found)>) {
     assert!(completed > 0, "no scenario ran to its end");
 }
 
-/// Explores scenarios with something broken in each.
+/// Asserts that every mutation is caught.
 fn all_are_caught(explored: impl Iterator<Item = (&'static str, String, Found)>) {
     let mut missed = Vec::new();
     for (scenario, mutation, found) in explored {
@@ -173,7 +173,7 @@ fn all_are_caught(explored: impl Iterator<Item = (&'static str, String, Found)>)
     assert!(missed.is_empty(), "not caught: {missed:?}");
 }
 
-/// How many states of a mutation are explored, and for how long at most.
+/// State and time limits per mutation.
 const MUTATED: (usize, Duration) = (5_000_000, Duration::from_secs(30));
 
 #[test]

@@ -1,4 +1,4 @@
-//! A node: a script of operations, what it believes, and where it is in the present operation.
+//! A node: a script of operations, its known state, and its progress in the current operation.
 
 use std::sync::Arc;
 
@@ -10,10 +10,10 @@ use elacsym::wal::Proof;
 
 use crate::world::{Batches, Manifest, Rows};
 
-/// One thing a node does.
+/// An operation in a node's script.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Op {
-    /// Writes a batch, with so many conditional inserts of one id in it.
+    /// Writes a batch with `inserts` conditional inserts of one id.
     Write { batch: u8, inserts: u8 },
     /// A strong read.
     Read,
@@ -25,9 +25,9 @@ pub enum Op {
     Upload,
     /// Commits what was uploaded.
     Flush,
-    /// Ends the oldest active claim.
+    /// Aborts the oldest active claim.
     Abort,
-    /// Writes the manifest of the present state.
+    /// Writes the manifest of the current state.
     Manifest,
     /// Appends the truncation that the manifests allow.
     Truncate,
@@ -35,18 +35,18 @@ pub enum Op {
     Delete,
     /// Drops the namespace.
     Drop,
-    /// Brings it back.
+    /// Restores the namespace.
     Undrop,
-    /// Ends its log for ever, if it is dropped.
+    /// Permanently ends the log of a dropped namespace.
     Reap,
     /// Removes what is left of a namespace that has ended.
     Remove,
 }
 
-/// Why a node catches up.
+/// The reason for catching up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Why {
-    /// To answer a read that must contain these.
+    /// To serve a read that must contain these batches.
     Read(Batches),
     /// To append again.
     Retry,
@@ -56,7 +56,7 @@ pub enum Why {
     Sweep,
 }
 
-/// Where a node is. Its size does not matter: worlds are few in memory beside their fingerprints.
+/// The progress of a node. Size is irrelevant: the checker keeps mostly fingerprints, few worlds.
 #[allow(clippy::large_enum_variant)]
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Phase {
@@ -68,17 +68,17 @@ pub enum Phase {
         next: AppendStep,
         entry: Entry,
         from: WalSeq,
-        /// The store's clock when it said `Created`.
+        /// The store's clock when it returned `Created`.
         created_at: Option<Timestamp>,
     },
-    /// Asking whether the state is still the newest.
+    /// Checking whether the state is still the newest.
     Probe {
         machine: Probe,
         next: ProbeStep,
-        /// What the read must contain.
+        /// The batches that the read must contain.
         must: Batches,
         anchored_early: bool,
-        /// The store's clock when it said that there is no slot.
+        /// The store's clock when it reported the slot missing.
         missing_at: Option<Timestamp>,
     },
     /// Catching up.
@@ -91,7 +91,7 @@ pub enum Phase {
         opened: Option<(Anchor, Option<u64>)>,
         found: u8,
         anchored_early: bool,
-        /// The store's clock when it said that there is no slot.
+        /// The store's clock when it reported the slot missing.
         missing_at: Option<Timestamp>,
     },
     /// Has to open: from the head, or from the newest manifest of the list.
@@ -155,13 +155,13 @@ impl Node {
         self.script.get(self.at).copied()
     }
 
-    /// A nonce that nobody ever had.
+    /// A globally unique nonce.
     pub fn fresh_nonce(&mut self) -> Nonce {
         self.nonces += 1;
         Nonce(u128::from(self.id) * 100 + u128::from(self.nonces))
     }
 
-    /// Ends the present operation.
+    /// Ends the current operation.
     pub fn finish(&mut self) {
         self.at += 1;
         self.phase = Phase::Ready;

@@ -30,7 +30,7 @@ impl System {
             tail: Vec::new(),
         };
         if manifest.state.life == Life::Reaped {
-            // Nothing after it means anything, and nothing before it need be there.
+            // Later entries have no effect, and earlier ones may be deleted.
             node.state = Arc::new(manifest.state.clone());
             node.rows = rows;
             node.closed = false;
@@ -86,7 +86,7 @@ impl System {
     }
 }
 
-/// Goes on from a manifest's state, once the rows below it are read.
+/// Continues from a manifest's state, once the rows below it are read.
 fn after_tail(manifest: &Manifest, rows: Rows, why: Why, list: bool) -> Phase {
     let oldest = manifest.state.tail_anchor();
     let listed = list.then_some(manifest.state.seq.0);
@@ -94,7 +94,7 @@ fn after_tail(manifest: &Manifest, rows: Rows, why: Why, list: bool) -> Phase {
     advancing(machine, next, rows, why, Some((oldest, listed)))
 }
 
-/// A manifest that was the newest of a complete list may fail only if a newer one has come.
+/// Opening from the newest manifest of a complete listing may fail only if a newer one has appeared.
 pub fn check_reachable(world: &mut World, listed: u64) {
     if world.manifests.keys().next_back() == Some(&listed) {
         world.fail("S4 the newest manifest cannot be opened");

@@ -1,4 +1,4 @@
-//! Where the model begins, and what is broken on purpose.
+//! Initial worlds of the model, and its mutations.
 
 use std::sync::Arc;
 
@@ -10,12 +10,12 @@ use crate::append::begin_append;
 use crate::node::{Node, Op, Phase};
 use crate::world::{Batches, Faults, Flight, Manifest, Slot, World, bit, header_after};
 
-/// A beginning, with the store it plays on.
+/// An initial configuration, including the store's behaviour.
 #[derive(Debug, Clone, Copy)]
 pub struct Scenario {
     pub name: &'static str,
     pub build: fn() -> World,
-    /// Whether the store's clock may stand for an anchor.
+    /// Whether the store's clock may replace an anchor check.
     pub fresh: bool,
     /// Ticks between a truncation and its deletions.
     pub grace: u8,
@@ -27,7 +27,7 @@ pub struct Scenario {
 
 macro_rules! mutations {
     ($($name:ident => $scenario:ident),* $(,)?) => {
-        /// A rule that is broken; each must be caught.
+        /// A deliberately broken rule; each must be caught.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
         pub enum Mutation { $($name),* }
 
@@ -169,7 +169,7 @@ const DROPPED_FRESH: Scenario = Scenario {
     ..FRESH
 };
 
-/// Every scenario, to be explored unbroken.
+/// Every scenario, to be explored without mutations.
 pub const SCENARIOS: &[Scenario] = &[
     STALE_WRITERS,
     STALE_ROTATION,
@@ -238,8 +238,8 @@ fn flushed(claim: u64, up_to: u64) -> Entry {
     }
 }
 
-/// A world whose log says `entries` already, every batch of it acknowledged. Slot n has nonce 900 + n,
-/// but 101 where it is `of_node_one`: the first node's first create.
+/// A world whose log already holds `entries`, all acknowledged. Slot n has nonce 900 + n, except slot `of_node_one`, which has
+/// 101: the first node's first create.
 fn log(slots_max: u32, entries: &[Entry], of_node_one: u64, scenario: Scenario) -> World {
     let rotation = Rotation {
         slots_max,
@@ -551,7 +551,7 @@ fn removers() -> World {
     world
 }
 
-/// Nodes that trust what they proved lately ask for no anchor.
+/// Nodes with a fresh proof skip the anchor check.
 fn dropped_fresh() -> World {
     let mut world = with_manifest(log(1, &[init(), written(0)], 0, FRESH), 2, 2);
     add(&mut world, 2, &[READ, write(1), READ]);

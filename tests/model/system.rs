@@ -1,6 +1,6 @@
-//! The model: which steps there are, and where each begins. Nodes run the machines of `elacsym::lsm`, and date
-//! their proofs with `elacsym::wal::Proof`; a mutation changes what is done with them, never the machines.
-//! What a step does in each phase of an operation is in the file of that phase.
+//! Actions of the model and their dispatch. Nodes run the state machines of `elacsym::lsm` and date their proofs with
+//! `elacsym::wal::Proof`; a mutation changes how they are driven, never the machines. Each phase of an operation has its own
+//! file.
 
 use std::mem;
 
@@ -19,15 +19,15 @@ use crate::probe::begin_probe;
 use crate::scenario::{Mutation, Scenario};
 use crate::world::World;
 
-/// What the store does to a request.
+/// A fault injected into a store request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Fault {
     None,
-    /// It executes; the reply is lost.
+    /// The request executes; the reply is lost.
     Lost,
-    /// The reply is lost; it may execute later.
+    /// The reply is lost; the request may execute later.
     Late,
-    /// It executes, and may once more later.
+    /// The request executes, and may execute again later.
     Twice,
     /// The advisory write after it is lost.
     NoHead,
@@ -268,12 +268,12 @@ impl System {
         })
     }
 
-    /// What the store's clock says now.
+    /// The store's current time.
     pub fn date(&self, world: &World) -> Option<Timestamp> {
         Some(Timestamp(i64::from(world.now) * TICK_MS))
     }
 
-    /// Whether a reply of now may stand without an anchor check.
+    /// Whether a reply at the current time is valid without an anchor check.
     pub fn is_fresh(&self, world: &World, proof: Proof) -> bool {
         self.scenario.fresh && proof.is_fresh(self.date(world))
     }

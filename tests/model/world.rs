@@ -1,4 +1,4 @@
-//! The modelled object store, and beside it the truth: what the log really says.
+//! The modelled object store, and the ground truth of the log.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{Hash, Hasher};
@@ -74,8 +74,8 @@ pub struct Manifest {
     pub segments: Batches,
 }
 
-/// Every state of the real log, by sequence. It follows from the slots ever created, so the newest
-/// state and the nonces say enough for a fingerprint.
+/// Every state of the real log, by sequence. Derived from the slots ever created, so the newest state and the nonces suffice as
+/// a fingerprint.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct History {
     pub states: Vec<(Arc<State>, Rows)>,
@@ -89,7 +89,7 @@ impl Hash for History {
     }
 }
 
-/// Whatever may still go wrong.
+/// The remaining fault budget.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct Faults {
     /// Creates that execute, and whose reply is lost.
@@ -106,15 +106,15 @@ pub struct Faults {
     pub ticks: u8,
 }
 
-/// A create request on its way.
+/// An in-flight create request.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Flight {
     pub slot: Slot,
-    /// Whether it has made its slot once already.
+    /// Whether the request has already created its slot once.
     pub again: bool,
 }
 
-/// Everything: store, nodes, and what an observer knows.
+/// The complete model state: store, nodes and ground truth.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct World {
     pub slots: BTreeMap<SlotName, Slot>,
@@ -126,11 +126,11 @@ pub struct World {
     pub faults: Faults,
     /// The store's clock.
     pub now: u8,
-    /// When each floor was decided, by the store's clock.
+    /// The store time at which each floor was decided.
     pub floors: Vec<(u64, u8)>,
-    /// When the manifest that ends the namespace was written, by the store's clock.
+    /// The store time at which the namespace's final manifest was written.
     pub ended_at: Option<u8>,
-    /// Batches whose clients were told that they are committed.
+    /// Batches acknowledged to clients.
     pub acked: Batches,
     pub truth: History,
     /// Claims that ended, committed or aborted.
@@ -177,7 +177,7 @@ impl World {
         self.slots.values().find(|slot| slot.header.seq.0 == seq)
     }
 
-    /// Puts a slot if it is absent; says whether it was.
+    /// Puts a slot if absent; returns whether it was created.
     pub fn create(&mut self, slot: &Slot, keep_batches: usize) -> bool {
         if self.slots.contains_key(&slot.header.slot) {
             return false;
@@ -235,7 +235,7 @@ impl World {
         }
     }
 
-    /// Compares what a node believes with what the log says.
+    /// Checks a node's state against the log.
     pub fn check_adopted(&mut self, state: &State, rows: &Rows) {
         let seq = usize::try_from(state.seq.0).expect("sequences are small");
         match self.truth.states.get(seq) {
@@ -248,14 +248,14 @@ impl World {
         }
     }
 
-    /// Answers a strong read; a namespace that is dropped has no rows to answer with.
+    /// Checks a strong read; a dropped namespace returns no rows.
     pub fn check_read(&mut self, state: &State, rows: &Rows, must: Batches) {
         if state.life == Life::Live && rows.visible() & must != must {
             self.fail("S3 a strong read lacks an acked write");
         }
     }
 
-    /// Tells a client that its batch is committed.
+    /// Acknowledges a batch to its client.
     pub fn acknowledge(&mut self, batch: u8) {
         if self.newest().1.visible() & bit(batch) == 0 {
             self.fail("S6 a void slot was acknowledged");

@@ -1,4 +1,4 @@
-//! The laws of a store over HTTP. `tests/s3/run` starts one and sets the variables.
+//! Conformance checks for a store over HTTP. `tests/s3/run` starts one and sets the variables.
 
 mod store;
 

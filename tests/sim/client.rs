@@ -1,4 +1,4 @@
-//! Clients: a few writers and readers on few documents, who record what they asked and heard.
+//! Clients: a few writers and readers on a few documents, recording their requests and responses.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,16 +19,16 @@ use crate::node::Node;
 use crate::shape::{batch_of, document_of, name_of, query, show_rows};
 use crate::world::World;
 
-/// Documents that clients fight over.
+/// Documents that clients contend on.
 pub(crate) const DOCUMENTS: u64 = 3;
-/// Namespaces; the second one is dropped and made again.
+/// Namespaces; the second is dropped and recreated.
 pub(crate) const NAMESPACES: [&str; 2] = ["kept", "dropped"];
-/// The one whose log is never ended.
+/// Index of the namespace that is never dropped.
 pub(crate) const KEPT: usize = 0;
 pub(crate) const DROPPED: usize = 1;
-/// How often a keyed write is repeated while its outcome is unknown.
+/// Retry limit for a keyed write of unknown outcome.
 const REPEATS_MAX: u32 = 5;
-/// Error codes that are answers about a namespace or a name, and no failures.
+/// Error codes that describe a namespace or name rather than a failure.
 const SAYINGS: [&str; 5] = [
     "namespace_read_only",
     "by_filter_too_much",
@@ -36,17 +36,17 @@ const SAYINGS: [&str; 5] = [
     "namespace_exists",
     "namespace_reaped",
 ];
-/// What nodes may say of states of the past.
+/// An error code allowed for reads of historical states.
 pub(crate) const NOT_RETAINED: &str = "state_not_retained";
-/// How long a patient client waits, milliseconds.
+/// Timeout of a patient client, milliseconds.
 const PATIENCE_MS: u64 = 90_000;
 
-/// What was asked and heard in one simulation.
+/// The requests and responses of one simulation.
 #[derive(Debug)]
 pub(crate) struct Records {
     pub(crate) histories: Mutex<[History; 2]>,
     last_value: Mutex<Written>,
-    /// Whether a store may cut answers short: damage may be reported then.
+    /// Whether the store may truncate responses, which permits corruption errors.
     cuts: bool,
 }
 
@@ -70,35 +70,35 @@ impl Records {
     }
 }
 
-/// Why there is no answer.
+/// The reason a call returned no result.
 #[derive(Debug)]
 pub(crate) enum Silence {
-    /// The node answered with an error that promises that nothing changed.
+    /// An error that guarantees nothing changed.
     Refused,
-    /// The same, of what the namespace holds: the code says which.
+    /// As above, but caused by the namespace's state; holds the error code.
     Said(&'static str),
     /// There is no such namespace.
     NotFound,
-    /// Nobody knows.
+    /// The outcome is unknown.
     Lost,
 }
 
 pub(crate) type Heeded<T> = std::result::Result<T, Silence>;
 
-/// One client.
+/// A simulated client.
 #[derive(Debug)]
 pub(crate) struct Client {
     pub(crate) label: String,
     pub(crate) world: Arc<World>,
     pub(crate) fleet: Arc<Fleet>,
     pub(crate) records: Arc<Records>,
-    /// The node it usually asks.
+    /// Index of the preferred node.
     pub(crate) place: usize,
-    /// The newest sequence it has heard of in the kept namespace.
+    /// The newest sequence observed in the kept namespace.
     pub(crate) newest: WalSeq,
-    /// The values it has last seen there.
+    /// The values last observed there.
     known: BTreeMap<u64, Written>,
-    /// The one node it asks, and it never gives up: after the storm.
+    /// The only node to call, without timeout; set once faults have stopped.
     only: Option<Arc<Node>>,
 }
 
@@ -122,18 +122,18 @@ impl Client {
         }
     }
 
-    /// Makes it ask one node and wait for its answer.
+    /// Pins the client to one node, without timeout.
     pub(crate) fn only(mut self, node: &Arc<Node>) -> Self {
         self.only = Some(Arc::clone(node));
         self
     }
 
-    /// Whether it asks one node and waits: the storm has not begun, or is over.
+    /// Whether the client is pinned to one node, as it is before and after fault injection.
     pub(crate) fn is_patient(&self) -> bool {
         self.only.is_some()
     }
 
-    /// Does `n` things, one after the other.
+    /// Runs `n` operations sequentially.
     pub(crate) async fn run(mut self, n: u32, lull_ms: u64) {
         for _ in 0..n {
             sleep_ms(self.world.choose(|random| match random.below(20) {
@@ -183,7 +183,7 @@ impl Client {
         }
     }
 
-    /// Puts one to all documents at once, and may delete another.
+    /// Upserts one or more documents at once, and may delete another.
     async fn put_some(&mut self, namespace: usize, first: u64) {
         let n = self.world.choose(|random| random.between(1, DOCUMENTS));
         let deletes = self.world.choose(|random| random.below(3) == 0);
@@ -210,7 +210,7 @@ impl Client {
         }
     }
 
-    /// Writes one request and records what was heard of it.
+    /// Sends a write and records its outcome.
     pub(crate) async fn change(&mut self, namespace: usize, changes: &[(u64, Change)]) {
         let batch = batch_of(changes);
         // A key is remembered by one log: after a drop it would be a new request.
@@ -268,7 +268,7 @@ impl Client {
             .iter()
             .filter(|(_, change)| change.value().is_some())
             .count() as u64;
-        // Only a request of one document has a condition: what it did not do is in the count.
+        // Only single-document requests are conditional; the count shows whether the condition held.
         let applied = outcome.rows_upserted.unwrap_or(0) == n_upserts;
         let mut made = Vec::new();
         for (document, change) in changes {
@@ -296,7 +296,7 @@ impl Client {
         self.records.histories.lock()[namespace].acks.push(ack);
     }
 
-    /// There was no namespace at one moment in between, so no document either.
+    /// Records that the namespace, and so every document, was absent at some instant in `span`.
     fn record_absence(&self, namespace: usize, span: (u64, u64)) {
         for document in 0..DOCUMENTS {
             self.record(namespace, document, span, Heard::Read(None));
@@ -312,7 +312,7 @@ impl Client {
         self.records.histories.lock()[namespace].add(document, operation);
     }
 
-    /// Reads everything after the storm: it must be answered.
+    /// Reads everything once faults have stopped; must succeed.
     pub(crate) async fn audit(&mut self, namespace: usize) -> Option<BTreeMap<u64, Written>> {
         let n_before = self.records.histories.lock()[namespace].seen.len();
         let heard = self.read_all(namespace, Consistency::Strong).await;
@@ -332,7 +332,7 @@ impl Client {
         shown
     }
 
-    /// Writes after the storm: it must be acknowledged.
+    /// Writes once faults have stopped; must be acknowledged.
     pub(crate) async fn must_write(&mut self, namespace: usize, document: u64) {
         let n_before = self.records.histories.lock()[namespace].acks.len();
         let change = Change::Put(self.records.next_value());
@@ -344,7 +344,7 @@ impl Client {
         }
     }
 
-    /// Flushes; `false` if nobody knows or it came to nothing. Whatever it comes to, documents stay as they are.
+    /// Flushes; `false` on failure or unknown outcome. Never changes documents.
     pub(crate) async fn flush(&mut self, namespace: usize) -> bool {
         self.note(format_args!("{} is flushed", NAMESPACES[namespace]));
         let name = name_of(namespace);
@@ -361,7 +361,7 @@ impl Client {
         matches!(heard, Ok(_) | Err(Silence::NotFound))
     }
 
-    /// Describes after the storm: it must count what a read shows.
+    /// Checks, once faults have stopped, that the described row count matches a read.
     async fn must_count(&mut self, namespace: usize, rows: usize) {
         let name = name_of(namespace);
         let heard = self
@@ -376,7 +376,7 @@ impl Client {
         }
     }
 
-    /// Reads the whole namespace and records what it saw; `false` if there was no answer.
+    /// Reads the whole namespace and records the result; `false` if there was none.
     pub(crate) async fn read_all(&mut self, namespace: usize, consistency: Consistency) -> bool {
         let sent_ms = self.world.now_ms();
         let sent = self.note(format_args!(
@@ -500,7 +500,7 @@ impl Client {
         }
     }
 
-    /// Asks a node; the node may die, and the client may lose patience.
+    /// Calls a node; the node may crash, and the client may time out.
     pub(crate) async fn call<T>(&self, ask: impl AsyncFnOnce(Engine) -> Result<T>) -> Heeded<T> {
         if let Some(node) = &self.only {
             let answer = ask(node.engine.clone()).await;
@@ -530,14 +530,14 @@ impl Client {
             answer = ask(engine) => answer,
             () = sleep_ms(patience_ms) => return Err(Silence::Lost),
         };
-        // An answer that a stalled node has ready is sent when it goes on.
+        // A stalled node sends its pending response when it resumes.
         if !node.gate.pass_or_dead().await {
             return Err(Silence::Lost);
         }
         answer.map_err(|error| self.heed(&node, &error))
     }
 
-    /// A node that runs.
+    /// A running node.
     async fn reach(&self, place: usize) -> Arc<Node> {
         loop {
             if let Some(node) = self.fleet.node_near(place)

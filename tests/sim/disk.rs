@@ -1,6 +1,6 @@
-//! The disk that nodes keep parts of segments on: it outlives them, and may be dying.
+//! The cache disk for parts of segments. It outlives the nodes and may be failing.
 //!
-//! All nodes have one together, so that each meets what others wrote: parts are named by content.
+//! All nodes share one, so each sees the others' writes; parts are content-addressed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use crate::random::Random;
 use crate::world::World;
 
-/// How often each fault of a dying disk strikes, per thousand.
+/// Rate of each fault on a failing disk, per thousand.
 const FAULTS: u64 = 60;
 
 #[derive(Debug)]
@@ -21,12 +21,12 @@ pub(crate) struct CacheDisk {
     world: Arc<World>,
     is_dying: bool,
     parts: Mutex<BTreeMap<PartKey, StoredPart>>,
-    /// Its own, so that a part more or less changes no other choice.
+    /// A separate RNG, so that cache traffic affects no other choice.
     random: Mutex<Random>,
 }
 
 impl CacheDisk {
-    /// Gives the disk of a seed; some have none.
+    /// The disk for a seed; some seeds have none.
     pub(crate) fn of(world: &Arc<World>, seed: u64) -> Option<Arc<dyn Disk>> {
         let mut random = Random::new(!seed);
         let kind = random.below(4);

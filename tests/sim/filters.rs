@@ -1,4 +1,4 @@
-//! Filters that may name an attribute and may not, in turn: indexes of it are built while everything else goes on.
+//! Toggles whether an attribute is filterable, so that index builds run concurrently with everything else.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use elacsym::types::{AttributeType, ScalarType};
 use crate::client::{Client, NAMESPACES, Silence};
 use crate::shape::{document_of, name_of, query};
 
-/// Says whether filters may name the second attribute.
+/// A schema that sets whether the second attribute is filterable.
 fn spec(filterable: bool) -> SchemaSpec {
     let spec = AttributeSpec {
         filterable: Some(filterable),
@@ -24,13 +24,13 @@ fn spec(filterable: bool) -> SchemaSpec {
 }
 
 impl Client {
-    /// Lets filters name the second attribute, or not. Documents stay as they are.
+    /// Sets whether the second attribute is filterable. Never changes documents.
     pub(crate) async fn change_filters(&mut self, namespace: usize) {
         let filterable = self.world.choose(|random| random.below(3) > 0);
         self.set_filters(namespace, filterable).await;
     }
 
-    /// `None` where there is no such namespace; `false` if nobody knows or it came to nothing.
+    /// `None` if there is no such namespace; `false` on failure or unknown outcome.
     async fn set_filters(&mut self, namespace: usize, filterable: bool) -> Option<bool> {
         let shown = NAMESPACES[namespace];
         self.note(format_args!("{shown} has filters by `w`: {filterable}"));
@@ -49,8 +49,7 @@ impl Client {
         }
     }
 
-    /// Filters after the storm: a filter that every document passes must find what a read shows, be its index built
-    /// or not.
+    /// Checks, once faults have stopped, that a match-all filter agrees with a read, whether or not its index is built.
     pub(crate) async fn must_filter(&mut self, namespace: usize) {
         let Some(changed) = self.set_filters(namespace, true).await else {
             return;

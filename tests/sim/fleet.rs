@@ -1,4 +1,4 @@
-//! The nodes of a simulation, and what befalls them.
+//! The nodes of a simulation, and their faults.
 
 use std::sync::Arc;
 
@@ -12,10 +12,10 @@ use crate::world::World;
 
 const DAY_MS: u64 = 86_400_000;
 
-/// Faults of nodes while clients work.
+/// Node faults injected while clients run.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Blows {
-    /// The longest time between two, milliseconds; 0 for never.
+    /// Maximum interval between faults, milliseconds; 0 disables them.
     pub(crate) every_ms: u64,
     /// The longest stall of a node, milliseconds.
     pub(crate) stalls_ms: u64,
@@ -23,13 +23,13 @@ pub(crate) struct Blows {
     pub(crate) clocks_jump: bool,
 }
 
-/// The nodes, dead ones replaced.
+/// The nodes; crashed ones are replaced.
 #[derive(Debug)]
 pub(crate) struct Fleet {
     world: Arc<World>,
     store: Arc<Store>,
     options: NodeOptions,
-    /// Of the fleet's nodes alone: those beside it see what the store has.
+    /// Used only by the fleet's nodes; other nodes read the store directly.
     disk: Option<Arc<dyn Disk>>,
     blows: Blows,
     places: Mutex<Vec<Place>>,
@@ -84,19 +84,19 @@ impl Fleet {
         self.places.lock()[place].node = Some(node);
     }
 
-    /// A node beside the fleet.
+    /// A node outside the fleet.
     pub(crate) fn fresh_node(&self, label: String) -> Arc<Node> {
         Node::start(&self.world, &self.store, self.options, None, label)
     }
 
-    /// A node beside the fleet that leaves all work to others.
+    /// A node outside the fleet that does no background work.
     pub(crate) fn idle_node(&self, label: String) -> Arc<Node> {
         let mut options = self.options;
         options.background.find = false;
         Node::start(&self.world, &self.store, options, None, label)
     }
 
-    /// A node beside the fleet that does nothing by itself, and waits for no claim.
+    /// A node outside the fleet that does no background work and waits for no claim.
     pub(crate) fn sweeping_node(&self, label: String) -> Arc<Node> {
         let mut options = self.options;
         options.background.find = false;
@@ -109,7 +109,7 @@ impl Fleet {
         self.places.lock().len()
     }
 
-    /// The node of a place, or one that lives; `None` if all are dead.
+    /// The node at `place`, or another live one; `None` if all are dead.
     pub(crate) fn node_near(&self, place: usize) -> Option<Arc<Node>> {
         let places = self.places.lock();
         let (before, from) = places.split_at(place % places.len());
@@ -125,7 +125,7 @@ impl Fleet {
             .collect()
     }
 
-    /// Lets something happen to a node now and then, until it is dropped.
+    /// Injects node faults at random intervals until dropped.
     pub(crate) async fn suffer(self: Arc<Self>) {
         let Blows {
             every_ms,

@@ -1,4 +1,4 @@
-//! What clients asked and heard, in the one order of events: all that the checker may know.
+//! Client requests and responses in global event order: the checker's only input.
 
 use std::collections::BTreeMap;
 
@@ -7,21 +7,21 @@ use elacsym::types::WalSeq;
 /// A document's value; each is written by one request only, so that a read names its writer.
 pub(crate) type Written = u64;
 
-/// What a request does to one document.
+/// The effect of a request on one document.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Change {
     Put(Written),
-    /// If there is none.
+    /// Applies if the document is absent.
     Insert(Written),
-    /// If there is none or the present one is lower.
+    /// Applies if the document is absent or its value is lower.
     PutOver(Written, Written),
-    /// If there is none or the present one is the second.
+    /// Applies if the document is absent or has the second value.
     PutFor(Written, Written),
     Delete,
 }
 
 impl Change {
-    /// What it makes of a document; `None` where its condition does not hold.
+    /// The resulting value; `None` if the condition fails.
     pub(crate) fn of(self, current: Option<Written>) -> Option<Option<Written>> {
         match (self, current) {
             (Self::Put(new), _)
@@ -45,23 +45,23 @@ impl Change {
     }
 }
 
-/// What was heard of one operation on one document.
+/// The observed outcome of an operation on one document.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Heard {
     /// A strong read found this.
     Read(Option<Written>),
     /// The change was acknowledged; whether its condition held.
     Done { change: Change, applied: bool },
-    /// Nobody knows whether the change happened, or will.
+    /// The change may have been applied, or may still be.
     Unknown(Change),
 }
 
-/// One operation on one document.
+/// An operation on one document.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Operation {
-    /// The number of the event at which it was sent.
+    /// Event number of the request.
     pub(crate) sent: u64,
-    /// The number of the event at which its answer came; `u64::MAX` for none.
+    /// Event number of the response; `u64::MAX` for none.
     pub(crate) answered: u64,
     pub(crate) heard: Heard,
 }
@@ -71,7 +71,7 @@ pub(crate) struct Operation {
 pub(crate) struct Ack {
     pub(crate) seq: WalSeq,
     pub(crate) answered_ms: u64,
-    /// Documents and what the request made of them.
+    /// The affected documents and their new values.
     pub(crate) made: Vec<(u64, Option<Written>)>,
 }
 
@@ -81,9 +81,9 @@ pub(crate) struct Seen {
     pub(crate) by: String,
     pub(crate) sent_ms: u64,
     pub(crate) as_of: WalSeq,
-    /// How stale it may be, milliseconds; `None` for no promise in time.
+    /// Maximum staleness, milliseconds; `None` if unbounded.
     pub(crate) staleness_ms: Option<u64>,
-    /// The least sequence that was asked for.
+    /// The minimum sequence requested.
     pub(crate) min_seq: WalSeq,
     pub(crate) rows: BTreeMap<u64, Written>,
 }

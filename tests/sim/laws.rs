@@ -1,5 +1,5 @@
-//! The laws that a namespace's history must keep, beside linearizability: one order of sequences, one
-//! state a sequence, nothing invented, nothing staler than asked for.
+//! Invariants of a namespace's history besides linearizability: totally ordered sequences, one state per sequence, no phantom
+//! values, and bounded staleness.
 
 use std::collections::BTreeMap;
 
@@ -8,8 +8,7 @@ use elacsym::types::WalSeq;
 use crate::history::{Change, Heard, History, Seen, Written};
 use crate::linear::{self, Verdict};
 
-/// Finds what a namespace's history breaks. `one_log`: the namespace was never dropped, so that a
-/// sequence names one state.
+/// Finds invariant violations in a history. `one_log`: the namespace was never dropped, so a sequence identifies one state.
 pub(crate) fn violations(name: &str, history: &History, one_log: bool) -> Vec<String> {
     let mut found = Vec::new();
     for (document, operations) in &history.operations {
@@ -35,7 +34,7 @@ pub(crate) fn violations(name: &str, history: &History, one_log: bool) -> Vec<St
     found
 }
 
-/// Values that nobody wrote to that document, in reads of any freshness.
+/// Finds values that were never written to their document, at any consistency level.
 fn phantoms(name: &str, history: &History) -> Vec<String> {
     let mut found = Vec::new();
     for seen in &history.seen {
@@ -75,8 +74,7 @@ fn two_states_of_one_sequence(name: &str, history: &History) -> Vec<String> {
     found
 }
 
-/// A read of sequence n shows each document as the last write up to n left it: that of the newest
-/// acknowledgement, or one whose outcome nobody knows.
+/// A read at sequence n must show each document's last write up to n: the newest acknowledged one, or one of unknown outcome.
 fn out_of_order(name: &str, history: &History, seen: &Seen) -> Vec<String> {
     let mut newest: BTreeMap<u64, (WalSeq, Vec<Option<Written>>)> = BTreeMap::new();
     for ack in history.acks.iter().filter(|ack| ack.seq <= seen.as_of) {
@@ -111,7 +109,7 @@ fn out_of_order(name: &str, history: &History, seen: &Seen) -> Vec<String> {
     found
 }
 
-/// A read that is older than it may be.
+/// Finds a read that is staler than allowed.
 fn too_old(name: &str, history: &History, seen: &Seen) -> Vec<String> {
     let mut found = Vec::new();
     if seen.as_of < seen.min_seq {

@@ -1,16 +1,16 @@
-//! Linearizability: is there an order of all operations that explains every answer, each at one instant between its
-//! request and its answer?
+//! Linearizability checker: searches for an order that explains every response, with each operation taking effect at one
+//! instant between its request and its response.
 //!
-//! The search of Wing and Gong with memory of the places seen (Lowe): choose an operation that no unanswered one must
-//! precede, apply it, go on; an operation of unknown outcome may be left out. Reads that fit are taken at
-//! once: they change nothing, so taking them early never spoils a solution.
+//! Wing and Gong's algorithm with Lowe's memoization: pick an operation that no remaining one must precede, apply it, and
+//! continue; an operation of unknown outcome may be skipped. Matching reads are taken eagerly: they change nothing, so this
+//! never rules out a solution.
 
 use std::collections::HashSet;
 use std::hash::Hash;
 
-/// Most operations of one history.
+/// Maximum operations per history.
 pub(crate) const OPERATIONS_MAX: usize = 128;
-/// Places looked at before the search gives up.
+/// Search states visited before giving up.
 const PLACES_MAX: usize = 500_000;
 
 /// An operation of a history, as its client saw it.
@@ -18,7 +18,7 @@ pub(crate) trait Event {
     /// The state that the operations change.
     type State: Clone + Eq + Hash;
 
-    /// The numbers of the events between which it took effect; the latter is `u64::MAX` where it may still be on its way.
+    /// The event numbers between which it took effect; the end is `u64::MAX` if it may still be in flight.
     fn span(&self) -> (u64, u64);
 
     /// Whether its outcome is unknown: it took effect once within its span, or never.
@@ -27,7 +27,7 @@ pub(crate) trait Event {
     /// Whether it changes no state at all: it may be taken as soon as it fits.
     fn is_read(&self) -> bool;
 
-    /// The state after it; `None` where it cannot have been answered so in this state.
+    /// The resulting state; `None` if the response is impossible in `state`.
     fn after(&self, state: &Self::State) -> Option<Self::State>;
 }
 
@@ -35,7 +35,7 @@ pub(crate) trait Event {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Verdict {
     Linearizable,
-    /// No order explains it; the best order found explains this many answered operations of so many.
+    /// No order explains the history; counts the completed operations that the best order explains, and their total.
     Anomaly {
         explained: u32,
         of: u32,
@@ -90,7 +90,7 @@ fn bit(at: usize) -> u128 {
 }
 
 impl<E: Event> Search<'_, E> {
-    /// The first answer among the operations not taken yet: what was sent after it must wait.
+    /// The earliest response among the remaining operations; anything sent later must wait.
     fn horizon(&self, taken: u128) -> u64 {
         self.left(taken)
             .filter(|at| !self.events[*at].is_unknown())
@@ -132,7 +132,7 @@ impl<E: Event> Search<'_, E> {
             if event.span().0 >= horizon || (event.is_unknown() && self.is_past(taken, event)) {
                 continue;
             }
-            // One of unknown outcome that would change nothing is as good as left out.
+            // A no-op of unknown outcome is equivalent to skipping it.
             let after = event.after(state);
             if let Some(after) = after.filter(|after| !event.is_unknown() || after != state) {
                 places.push((taken | bit(at), after));

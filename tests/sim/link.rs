@@ -1,7 +1,7 @@
-//! The way from one node to the store: it delays, loses, repeats, comes late, cuts short.
+//! The network link from a node to the store: delays, drops, duplicates and truncates messages.
 //!
-//! A write that was sent happens whether or not its sender lives to hear of it: the request travels on a
-//! task of the network. Each request is executed at most once more than it was sent, soon after.
+//! A write runs on a network task, so it takes effect even if its sender crashes. A request is duplicated at most once, soon
+//! after it was sent.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -19,24 +19,24 @@ use crate::random::Random;
 use crate::store::{Broken, Created, Store, is_slot, part};
 use crate::world::World;
 
-/// After this long without an answer a request is given up, milliseconds.
+/// Request timeout, milliseconds.
 const TIMEOUT_MS: u64 = 10_000;
-/// The latest that a request is executed after its caller gave up, or executed again, milliseconds.
+/// Maximum delay of a late or duplicate execution, milliseconds.
 const LATE_MS_MAX: u64 = 60_000;
 
-/// The longest that a broken store takes between looking and writing, milliseconds.
+/// Maximum gap between a broken store's existence check and its write, milliseconds.
 const LOOK_MS_MAX: u64 = 200;
 
-/// How often each fault strikes, per thousand requests of the kinds it applies to.
+/// Fault rates, per thousand applicable requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Faults {
     pub(crate) per_thousand: u64,
     pub(crate) truncate: u64,
-    /// The node stands still before it sends a request, or before it hears the answer.
+    /// The node stalls before sending a request or before receiving the response.
     pub(crate) standstills: u64,
 }
 
-/// What becomes of one request.
+/// The delivery outcome of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Fate {
     Fine,
@@ -48,7 +48,7 @@ enum Fate {
     FalseExists,
 }
 
-/// One node's link.
+/// A node's link to the store.
 #[derive(Debug)]
 pub(crate) struct Link {
     pub(crate) world: Arc<World>,
@@ -58,10 +58,10 @@ pub(crate) struct Link {
     pub(crate) label: String,
 }
 
-/// What a write did, and the store's clock when it did.
+/// The outcome of a write, and the store's clock at that instant.
 type Done = (Created, Timestamp);
 
-/// A write, as it travels.
+/// The payload of a write.
 #[derive(Debug, Clone)]
 enum Write {
     Create(Bytes),
@@ -79,7 +79,7 @@ impl Write {
     }
 }
 
-/// A write on its way, apart from its sender.
+/// An in-flight write, detached from its sender.
 struct Parcel {
     world: Arc<World>,
     store: Arc<Store>,
@@ -89,7 +89,7 @@ struct Parcel {
 }
 
 impl Parcel {
-    /// Happens at one instant; gives the store's clock of that instant too.
+    /// Executes atomically; also returns the store's clock at that instant.
     async fn execute(&self) -> Done {
         let (world, store) = (&self.world, &self.store);
         let done = match &self.write {
@@ -144,7 +144,7 @@ impl Parcel {
                     sleep_ms(ms.min(TIMEOUT_MS / 2)).await;
                     self.execute().await
                 } else {
-                    // The sender hears of the first and goes on; the second comes behind its back.
+                    // The sender sees only the first execution.
                     let _ = reply.send(first);
                     sleep_ms(ms).await;
                     self.execute().await;
@@ -153,7 +153,7 @@ impl Parcel {
             }
             _ => first,
         };
-        // Nobody listens if the sender died or gave up.
+        // The receiver is gone if the sender crashed or timed out.
         let _ = reply.send(told);
     }
 }
@@ -199,7 +199,7 @@ impl Link {
         usual + if slow { random.below(2_000) } else { 0 }
     }
 
-    /// Passes the gate, where the node may come to a standstill first.
+    /// Passes the gate, possibly stalling the node first.
     async fn pass(&self) {
         let standstills = self.faults.standstills;
         if standstills > 0 && self.world.is_stormy() {
@@ -255,7 +255,7 @@ impl Link {
         outcome
     }
 
-    /// One read: travels, happens at one instant, travels back.
+    /// Performs an atomic read, with latency in both directions.
     async fn read<T>(
         &self,
         name: &'static str,
@@ -332,13 +332,13 @@ impl Link {
         bytes.slice(..n_kept)
     }
 
-    /// Only a store over HTTP tells its clock.
+    /// Only a store over HTTP reports its clock.
     fn dated(&self, date: Timestamp) -> Option<Timestamp> {
         (self.store.kind == StoreKind::Http).then_some(date)
     }
 }
 
-/// Most surprises come within a second; some long after everybody gave up.
+/// A delay that is usually under a second, but sometimes far beyond the timeout.
 fn soon_or_late(random: &mut Random) -> u64 {
     if random.below(4) == 0 {
         random.below(LATE_MS_MAX)
@@ -385,7 +385,7 @@ impl Bucket for Link {
     async fn get_range(&self, key: &str, range: Range<u64>) -> Result<GetOutcome, StoreError> {
         let look = |store: &Store, now_ms| {
             let found = store.get(key, now_ms);
-            // Whether a slot is still there is asked by one byte: that a cleaner is told the truth.
+            // The cleaner tests existence with one-byte reads, which must stay accurate.
             let found = found.or_else(|| store.ghost(key).filter(|_| range.end > 1));
             found.map(|bytes| part(&bytes, &range))
         };

@@ -1,9 +1,9 @@
-//! The real engine in a simulated world: several nodes in one process, one seed, virtual time, a store that
-//! fails in every way it may, nodes that stall and die, and a checker of what clients saw.
+//! Deterministic simulation of the real engine: several nodes in one process, one seed, virtual time, every permitted store
+//! fault, node stalls and crashes, and a checker of client histories.
 //!
-//! The same seed gives the same trace. `ELACSYM_TEST_SEEDS=5000` runs more seeds, `ELACSYM_TEST_SEEDS=5000..10000` a
-//! slice, `ELACSYM_TEST_SEED=123` one, with its trace. Read `run.rs` first; `client.rs` says what is asked, `link.rs` what goes wrong, `laws.rs` and
-//! `linear.rs` what must hold all the same. `names/` is a simulation of its own.
+//! The same seed gives the same trace. `ELACSYM_TEST_SEEDS=5000` runs more seeds, `ELACSYM_TEST_SEEDS=5000..10000` a slice,
+//! `ELACSYM_TEST_SEED=123` one, with its trace. Read `run.rs` first; `client.rs` has the workload, `link.rs` the faults,
+//! `laws.rs` and `linear.rs` the invariants. `names/` is a separate simulation.
 
 // The number of seeds comes from the environment.
 #![allow(clippy::disallowed_methods)]
@@ -37,15 +37,15 @@ use parking_lot::Mutex;
 use run::{Outcome, simulate};
 use store::Broken;
 
-/// Seeds of the test command.
+/// Seeds in a default run.
 const SEEDS: u64 = 400;
-/// Seeds of the test command for names: each is a small part of the others' work.
+/// Seeds in a default run of the name simulation, which is much cheaper per seed.
 const NAME_SEEDS: u64 = 1_500;
 /// Threads that run seeds; each simulation is on one.
 const THREADS: usize = 2;
-/// Seeds in which a broken store must have been found out.
+/// Seeds within which a broken store must be detected.
 const SEEDS_OF_CONTROL: u64 = 40;
-/// Every fault that must have struck in a run of the usual length.
+/// Faults that must occur in a default run.
 const FAULTS: [&str; 41] = [
     "refused",
     "request lost",
@@ -90,7 +90,7 @@ const FAULTS: [&str; 41] = [
     "namespace reaped",
 ];
 
-/// Events that must have happened to names in a run of the usual length.
+/// Name events that must occur in a default run.
 const NAME_FAULTS: [&str; 12] = [
     "standstill",
     "crash",
@@ -106,7 +106,7 @@ const NAME_FAULTS: [&str; 12] = [
     "name: namespaces",
 ];
 
-/// The seeds that the environment asks for: `ELACSYM_TEST_SEEDS` is how many, or a slice such as `20000..40000`.
+/// The seeds selected by `ELACSYM_TEST_SEEDS`: a count, or a slice such as `20000..40000`.
 fn seeds_asked(usual: u64) -> Range<u64> {
     let Ok(asked) = std::env::var("ELACSYM_TEST_SEEDS") else {
         return 0..usual;
@@ -129,8 +129,7 @@ fn report(test: &str, seed: u64, outcome: &Outcome) -> String {
     )
 }
 
-/// Runs the seeds of a test, or the one of `ELACSYM_TEST_SEED` with its trace. Every fault of `faults` must have struck in a run
-/// of the usual length.
+/// Runs a test's seeds, or only `ELACSYM_TEST_SEED` with its trace. All `faults` must occur in a default run.
 fn run_seeds(
     test: &str,
     usual: u64,
@@ -214,7 +213,7 @@ fn seed_run_twice_gives_the_same_trace_and_another_seed_another() {
     }
 }
 
-/// Every law the checker knows must be seen to fail: a store that breaks its word is found out.
+/// Negative control for the invariants: the checker must detect a store that breaks its contract.
 fn is_found_out(broken: impl Fn(u64) -> Broken) {
     let found: Vec<String> = (0..SEEDS_OF_CONTROL)
         .filter_map(|seed| simulate(seed, broken(seed), false).violations.pop())

@@ -23,10 +23,10 @@ use crate::link::{Faults, Link};
 use crate::store::Store;
 use crate::world::World;
 
-/// The node that opens everything anew when all is over.
+/// The node that opens everything cold at the end of a run.
 pub(crate) const LAST_TO_OPEN: &str = "fresh";
 
-/// Whether a node's process gets on.
+/// The run state of a node's process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Pulse {
     Runs,
@@ -34,7 +34,7 @@ enum Pulse {
     Dead,
 }
 
-/// Everything a node sends and hears passes here. Those who wait go on in the order they came.
+/// A gate on all of a node's traffic. Waiters resume in FIFO order.
 #[derive(Debug)]
 pub(crate) struct Gate {
     pulse: Mutex<Pulse>,
@@ -77,7 +77,7 @@ impl Gate {
         }
     }
 
-    /// Brings the node to a standstill for a while.
+    /// Stalls the node for `ms`.
     pub(crate) fn stall_for(self: &Arc<Self>, world: &Arc<World>, label: &str, ms: u64) {
         world.note(format_args!("{label} stalls for {ms} ms"));
         self.change(Pulse::Runs, Pulse::Stalls);
@@ -130,11 +130,11 @@ impl Clock for NodeClock {
     }
 }
 
-/// How the nodes of a simulation are made.
+/// Configuration of the simulated nodes.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct NodeOptions {
     pub(crate) faults: Faults,
-    /// Whether a layer repeats idempotent requests, as the server's does.
+    /// Whether a layer retries idempotent requests, as in the server.
     pub(crate) retries: bool,
     pub(crate) always_check_anchor: bool,
     pub(crate) flush: FlushOptions,
@@ -143,7 +143,7 @@ pub(crate) struct NodeOptions {
     pub(crate) background: BackgroundOptions,
 }
 
-/// When nodes flush and what stays of the log.
+/// Flush triggers and log retention.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct FlushOptions {
     pub(crate) bytes: u64,
@@ -151,11 +151,11 @@ pub(crate) struct FlushOptions {
     pub(crate) age_ms: u64,
     pub(crate) keep_blocks: u64,
     pub(crate) history_ms: u64,
-    /// Slots of a block.
+    /// Slots per block.
     pub(crate) block_slots: u32,
 }
 
-/// One life of one node.
+/// An incarnation of a node.
 #[derive(Debug)]
 pub(crate) struct Node {
     pub(crate) label: String,
@@ -241,8 +241,7 @@ impl Node {
         })
     }
 
-    /// Ends it where it stands: no task of it takes another step that anyone could see. What it has sent
-    /// is on its way and arrives.
+    /// Crashes the node: its tasks take no further observable step. In-flight requests still arrive.
     pub(crate) fn crash(&self, world: &World) {
         world.note(format_args!("{} dies", self.label));
         self.gate.kill();

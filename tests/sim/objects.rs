@@ -1,5 +1,5 @@
-//! What must lie in the store when all is over: every object that the newest state of a log refers to, whole; and,
-//! once garbage was collected, nothing else.
+//! Final store invariants: every object that a log's newest state references is intact and, after garbage collection, nothing
+//! else remains.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,16 +18,16 @@ use crate::node::Node;
 use crate::store::Store;
 use crate::world::World;
 
-/// How often a log is looked at again that is truncated meanwhile.
+/// Attempts to read a log that is being truncated concurrently.
 const TRIES_MAX: u32 = 4;
 
-/// Looks at every incarnation, dropped ones too: nothing of them has been given up before they are gone for ever. `node`'s way to the store
-/// is used, and nothing that it remembers.
+/// Checks every incarnation, including dropped ones, which stay complete until reaped. Uses `node`'s link to the store but none
+/// of its cached state.
 pub(crate) async fn check(world: &World, store: &Store, node: &Node) {
     for id in ids(store) {
         let newest = match newest_state(node, id).await {
             Ok(Some(state)) => state,
-            // Created half: a log without a slot has no name and no documents.
+            // Partially created: a log without a slot has no name and no documents.
             Ok(None) => continue,
             Err(error) => {
                 world.alarm(format!("the log of {id} cannot be read: {error}"));
@@ -51,7 +51,7 @@ pub(crate) async fn check(world: &World, store: &Store, node: &Node) {
     }
 }
 
-/// Collects the garbage of a namespace with all faults over: two passes must leave what is needed, and that alone.
+/// Collects a namespace's garbage once faults have stopped: two passes must leave exactly the live objects.
 pub(crate) async fn sweep(world: &World, store: &Store, node: &Node, name: &NamespaceName) {
     for pass in ["first", "second"] {
         match node.engine.collect(name, false).await {
@@ -89,7 +89,7 @@ fn ids(store: &Store) -> BTreeSet<NamespaceId> {
         .collect()
 }
 
-/// The newest state; `None` for a log without a slot. A node may truncate the log under it, now and then.
+/// The newest state; `None` for a log without a slot. Tolerates occasional concurrent truncation.
 async fn newest_state(node: &Node, id: NamespaceId) -> Result<Option<State>> {
     for _ in 0..TRIES_MAX {
         if let Some(state) = look(node, id).await? {
@@ -101,7 +101,7 @@ async fn newest_state(node: &Node, id: NamespaceId) -> Result<Option<State>> {
     ))
 }
 
-/// From the newest manifest on; `None` where the log was truncated meanwhile.
+/// Replays from the newest manifest; `None` if the log was truncated meanwhile.
 async fn look(node: &Node, id: NamespaceId) -> Result<Option<State>> {
     let bucket = Arc::clone(&node.bucket);
     let base = manifest::load_newest(&*bucket, id, manifest::Wanted::ANY)

@@ -1,4 +1,4 @@
-//! Reads of states of the past: what they show must be what everybody else saw of that sequence.
+//! Historical reads, which must match every other read at the same sequence.
 
 use elacsym::namespace::Engine;
 use elacsym::query::reply::Reply;
@@ -9,11 +9,11 @@ use crate::client::{Client, KEPT, NAMESPACES, NOT_RETAINED, Silence};
 use crate::history::Seen;
 use crate::shape::{name_of, query, show_rows};
 
-/// How far back states are asked for, sequences.
+/// Maximum age of a requested state, in sequences.
 const BACK_MAX: u64 = 40;
 
 impl Client {
-    /// Reads the whole of a state that was, where it can be had still.
+    /// Reads a whole historical state, if it is still retained.
     pub(crate) async fn read_past(&mut self) {
         let back = self.world.choose(|random| random.below(BACK_MAX));
         let seq = WalSeq(self.newest.0.saturating_sub(back));

@@ -1,4 +1,4 @@
-//! Seeded choices: everything a simulation decides comes from one of these.
+//! The seeded RNG behind every choice in a simulation.
 
 /// SplitMix64: one word of state, the same on every machine.
 #[derive(Debug)]

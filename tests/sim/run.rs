@@ -1,4 +1,4 @@
-//! One seed from its first event to its verdict.
+//! Runs one seed from its first event to its verdict.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,16 +27,16 @@ use crate::world::World;
 
 /// Slots that fill a log's first block, so that some simulations cross into the next.
 const PREFILL: u32 = 253;
-/// Time for everything late to arrive, milliseconds.
+/// Time for all delayed requests to arrive, milliseconds.
 const SETTLE_MS: u64 = 3_600_000;
-/// The longest until the nodes have flushed everything by themselves, and how often that is looked at,
-/// milliseconds: a stall, a sweep, the age of rows, and what failed before is tried again within an hour.
+/// Deadline and polling interval for background flushes to finish, milliseconds. Allows for a stall, a sweep, the row age
+/// limit, and retries of earlier failures within an hour.
 const REST_MS_MAX: u64 = 24 * HOUR_MS;
 const LOOK_MS: u64 = HOUR_MS / 2;
 /// An id that is deleted and never written.
 const NOBODY: u64 = 900;
 
-/// What one seed came to.
+/// The result of one seed.
 #[derive(Debug)]
 pub(crate) struct Outcome {
     pub(crate) violations: Vec<String>,
@@ -46,7 +46,7 @@ pub(crate) struct Outcome {
     pub(crate) virtual_ms: u64,
 }
 
-/// What a simulation is made of; all of it follows from the seed, but for controls of the checker.
+/// The parameters of a simulation, all derived from the seed except in negative controls.
 #[derive(Debug, Clone, Copy)]
 struct Plan {
     kind: StoreKind,
@@ -58,7 +58,7 @@ struct Plan {
     n_actions: u32,
     fills_block: bool,
     blows: Blows,
-    /// The longest a client does nothing, milliseconds; 0: none rests long.
+    /// Maximum client idle time, milliseconds; 0 disables long pauses.
     lull_ms: u64,
 }
 
@@ -70,7 +70,7 @@ impl Plan {
         world.choose(|random| {
             let per_thousand = [0, 10, 50, 200][random.below(4) as usize];
             let truncate = [0, 0, 20][random.below(3) as usize];
-            // Without a grace for what is truncated, and with what makes truncations matter.
+            // No truncation grace period, and settings under which truncation matters.
             let truncates = matches!(
                 broken,
                 Broken::StaleAnchors | Broken::DeletesUnflushed { .. }
@@ -155,12 +155,12 @@ impl Plan {
     }
 }
 
-/// Runs one seed on a thread of its own time.
+/// Runs one seed in virtual time.
 pub(crate) fn simulate(seed: u64, broken: Broken, keep_trace: bool) -> Outcome {
     in_virtual_time(simulate_in(seed, broken, keep_trace))
 }
 
-/// Runs a simulation on a clock of its own, which moves on when everything waits.
+/// Runs a simulation on a virtual clock, which advances when all tasks are idle.
 pub(crate) fn in_virtual_time(simulation: impl Future<Output = Outcome>) -> Outcome {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_time()
@@ -179,7 +179,7 @@ async fn simulate_in(seed: u64, broken: Broken, keep_trace: bool) -> Outcome {
         Arc::clone(&world),
         Arc::clone(&store),
         plan.node,
-        // A store that breaks its word must be found out, and not be made up for.
+        // A broken store must be detected, not masked.
         match broken {
             Broken::No => CacheDisk::of(&world, seed),
             _ => None,
@@ -207,7 +207,7 @@ async fn simulate_in(seed: u64, broken: Broken, keep_trace: bool) -> Outcome {
             suffering.spawn(Arc::clone(&fleet).suffer());
         }
         work(&world, &fleet, &records, &keepers, plan).await;
-        // Dropped here: what befalls the nodes ends with the work.
+        // Dropped here, so that node faults stop with the workload.
     }
     world.set_stormy(false);
     world.note(format_args!("the storm is over"));
@@ -262,7 +262,7 @@ async fn work(
 async fn fill_block(world: &World, fleet: &Fleet) {
     let node = fleet.node_near(0).expect("all nodes live at the start");
     let name = name_of(KEPT);
-    // Value 0 is nobody's: it is deleted at once.
+    // No client writes value 0; it is deleted at once.
     for change in [(0, Change::Put(0)), (0, Change::Delete)] {
         let written = node.engine.write(&name, batch_of(&[change]), None).await;
         written.expect("a calm store takes writes");
@@ -275,7 +275,7 @@ async fn fill_block(world: &World, fleet: &Fleet) {
     world.count("block filled");
 }
 
-/// With all faults over, the nodes must by themselves flush what anyone left, and strike out every hint.
+/// Once faults have stopped, the nodes must flush all remaining rows and clear every hint unprompted.
 async fn come_to_rest(world: &Arc<World>, store: &Arc<Store>, fleet: &Arc<Fleet>) {
     for _ in 0..REST_MS_MAX / LOOK_MS {
         if store.n_keys("dirty/") == 0 && unflushed(fleet).await.is_empty() {
@@ -290,14 +290,14 @@ async fn come_to_rest(world: &Arc<World>, store: &Arc<Store>, fleet: &Arc<Fleet>
     ));
 }
 
-/// Namespaces with rows in no segment, as a node sees them that does nothing by itself.
+/// Namespaces with unflushed rows, as seen by a node without background work.
 async fn unflushed(fleet: &Arc<Fleet>) -> Vec<&'static str> {
     let looker = fleet.idle_node("looker".to_owned());
     let mut unflushed = Vec::new();
     let names = NAMESPACES.into_iter().enumerate();
     let names = names.map(|(at, name)| (name, name_of(at)));
     for (shown, name) in names.chain([(ledger::NAME, ledger::name())]) {
-        // One that was dropped has nothing to flush.
+        // A dropped namespace has nothing to flush.
         if let Ok(described) = looker.engine.describe(&name).await
             && described.unindexed_rows > 0
         {
@@ -307,7 +307,7 @@ async fn unflushed(fleet: &Arc<Fleet>) -> Vec<&'static str> {
     unflushed
 }
 
-/// With all faults over, every node must serve, and all must agree with one that opens cold.
+/// Once faults have stopped, every node must serve and agree with one that opens cold.
 async fn conclude(
     world: &Arc<World>,
     store: &Arc<Store>,
@@ -388,7 +388,7 @@ async fn conclude(
         world.count_many("namespace reaped", gc.reaped_total.get());
     }
     if store.broken == Broken::No {
-        // What merges had in hand is done, and no state of the past is kept any more.
+        // Let running merges finish and historical states expire.
         sleep_ms(SETTLE_MS).await;
         let sweeper = fleet.sweeping_node("sweeper".to_owned());
         for name in (0..NAMESPACES.len()).map(name_of).chain([ledger::name()]) {

@@ -1,4 +1,4 @@
-//! What requests look like, and what answers mean.
+//! Conversion of requests and responses to and from the engine's types.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ pub(crate) fn name_of(namespace: usize) -> NamespaceName {
     NamespaceName::parse(NAMESPACES[namespace]).expect("a legal name")
 }
 
-/// The second attribute of a row, which follows from the first: a row of two halves shows.
+/// A row's second attribute, derived from the first so that torn rows are detected.
 fn echo(value: Written) -> i64 {
     value as i64 * 7 + 1
 }
@@ -73,7 +73,7 @@ pub(crate) fn batch_of(changes: &[(u64, Change)]) -> WriteBatch {
         };
         batch.upsert_condition = match change {
             Change::Put(_) | Change::Delete => None,
-            // Never true of a document that is there.
+            // Never true for an existing document.
             Change::Insert(_) => Some(Filter::Or(Vec::new())),
             Change::PutOver(_, limit) => Some(compare(CompareOp::Lt, *limit)),
             Change::PutFor(_, wanted) => Some(compare(CompareOp::Eq, *wanted)),

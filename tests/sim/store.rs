@@ -1,4 +1,4 @@
-//! The store itself: keys and bytes, each operation at one instant, and ways to be broken.
+//! The simulated store: keys and bytes, atomic operations, and optional defects.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -8,23 +8,23 @@ use elacsym::store::{Listed, StoreKind};
 use elacsym::types::Timestamp;
 use parking_lot::Mutex;
 
-/// How long a stale copy lags behind, milliseconds.
+/// The lag of a stale replica, milliseconds.
 const STALE_MS: u64 = 3_000;
 
-/// A store that breaks the law it is trusted for. Only controls of the checker use one.
+/// A violation of the store contract. Used only in negative controls of the checker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Broken {
-    /// It keeps its word.
+    /// No defect.
     No,
     /// The n-th create of a slot is acknowledged and forgotten.
     Forgets { nth: u64 },
-    /// Looks whether a name is free, and writes a moment later, whatever came meanwhile.
+    /// Checks that a key is free, then writes unconditionally a moment later.
     LooksThenWrites,
-    /// Tells every creator that it won.
+    /// Reports success for every create.
     EveryCreatorWins,
-    /// Answers reads of slots from a copy that lags behind.
+    /// Serves slot reads from a lagging replica.
     StaleReads,
-    /// Answers whoever checks an anchor from a copy that still has the block heads that were deleted.
+    /// Serves anchor checks from a replica that still has deleted block heads.
     StaleAnchors,
     /// Deletes every older block of a log at the n-th slot, whatever has been flushed.
     DeletesUnflushed { nth: u64 },
@@ -39,7 +39,7 @@ struct Object {
     appeared_ms: u64,
 }
 
-/// What a create finds.
+/// The outcome of a create.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Created {
     Yes,
@@ -156,7 +156,7 @@ impl Store {
         }
     }
 
-    /// What a store with stale anchors says of a block head that was deleted.
+    /// A deleted block head, as returned by a store with stale anchors.
     pub(crate) fn ghost(&self, key: &str) -> Option<Bytes> {
         if self.broken != Broken::StaleAnchors || key != head_beside(key) {
             return None;
@@ -186,7 +186,7 @@ impl Store {
         (self.graves.lock().len() as u64, *self.n_void_slots.lock())
     }
 
-    /// How many objects lie under keys that contain `part`.
+    /// Counts the keys that contain `part`.
     pub(crate) fn n_keys(&self, part: &str) -> u64 {
         let objects = self.objects.lock();
         objects.keys().filter(|key| key.contains(part)).count() as u64
@@ -209,7 +209,7 @@ fn log_of(key: &str) -> String {
     format!("{log}/wal/")
 }
 
-/// A part of an object: cut where it ends, empty where it starts at or past the end.
+/// A range of an object, clamped to its length; empty if it starts at or past the end.
 pub(crate) fn part(bytes: &Bytes, range: &Range<u64>) -> Bytes {
     let len = bytes.len() as u64;
     let end = range.end.min(len);

@@ -1,4 +1,4 @@
-//! What everything in one simulation shares: the seed's choices, virtual time, the trace, the counts.
+//! The shared state of a simulation: RNG, virtual time, trace and counters.
 
 use std::collections::BTreeMap;
 
@@ -13,18 +13,18 @@ use crate::random::Random;
 /// Wall time at which every simulation begins, milliseconds.
 const BEGAN_AT_MS: i64 = 1_700_000_000_000;
 
-/// One simulated world. All of it lives on one thread.
+/// A simulated world, confined to one thread.
 #[derive(Debug)]
 pub(crate) struct World {
     random: Mutex<Random>,
     trace: Mutex<Trace>,
     counts: Mutex<BTreeMap<&'static str, u64>>,
     began: Instant,
-    /// Faults strike only while this is set.
+    /// Faults are injected only while this is set.
     stormy: Mutex<bool>,
-    /// What travels between nodes and store: it goes on when a node dies.
+    /// In-flight store requests, which survive a node crash.
     pub(crate) network: Tasks,
-    /// What has been seen to be wrong while it ran.
+    /// Violations detected during the run.
     alarms: Mutex<Vec<String>>,
 }
 
@@ -79,7 +79,7 @@ impl World {
         Timestamp(BEGAN_AT_MS + self.now_ms() as i64 + skew_ms)
     }
 
-    /// Records one event and gives its number: the order of all that happens.
+    /// Records an event and returns its number in the global order.
     pub(crate) fn note(&self, event: std::fmt::Arguments<'_>) -> u64 {
         let mut trace = self.trace.lock();
         trace.n_events += 1;
@@ -121,7 +121,7 @@ impl World {
         *self.stormy.lock()
     }
 
-    /// Records something that must not be.
+    /// Records a violation.
     pub(crate) fn alarm(&self, what: String) {
         self.note(format_args!("ALARM {what}"));
         self.alarms.lock().push(what);

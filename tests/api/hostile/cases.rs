@@ -1,10 +1,10 @@
-//! Hostile requests: what each is, where it is sent, its body, the status it gets and a part of its error.
+//! Hostile requests: name, path, body, expected status and error fragment.
 
 use serde_json::{Value, json};
 
 use super::{QUERY, SCHEMA, WRITE};
 
-/// A request, its status, and a part of what its error says.
+/// A request with its expected status and error fragment.
 pub(super) type Case = (&'static str, &'static str, Vec<u8>, u16, &'static str);
 
 fn case(
@@ -39,7 +39,7 @@ fn row(row: &Value) -> Value {
     json!({"upsert_rows": [row]})
 }
 
-/// Something within something else, so many times.
+/// Wraps `inner` `times` times.
 fn nested(times: usize, inner: Value, wrap: impl Fn(Value) -> Value) -> Value {
     (0..times).fold(inner, |inner, _| wrap(inner))
 }

@@ -1,4 +1,4 @@
-//! Bodies in other encodings than UTF-8, and texts with half of a character.
+//! Bodies in encodings other than UTF-8, and texts with incomplete characters.
 
 use axum::http::header;
 use serde_json::json;
@@ -10,7 +10,7 @@ fn utf16(text: &str, bytes: fn(u16) -> [u8; 2]) -> Vec<u8> {
     text.encode_utf16().flat_map(bytes).collect()
 }
 
-/// Every route that takes a body, and one that it takes.
+/// Every route that takes a body, with a valid body for it.
 const BODIES: [(&str, &str, &str); 7] = [
     ("POST", WRITE, r#"{"upsert_rows": [{"id": 1, "t": "é"}]}"#),
     (

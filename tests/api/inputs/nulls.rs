@@ -54,7 +54,7 @@ async fn missing_value_matches_no_test_of_a_text_filter_but_is_null() {
             (format!("NOT NOT {name} < {high}"), vec![1]),
             (format!("NOT ({name} = {low} OR {name} = {high})"), vec![]),
             (format!("NOT ({name} = {low} AND id > 0)"), vec![2]),
-            // False whatever is missing.
+            // False regardless of which values are missing.
             (format!("NOT ({name} = {low} AND id = 3)"), vec![1, 2, 4]),
             (format!("{name} < {low} OR {name} IS NULL"), vec![3, 4]),
             (format!("{name} IS NOT NULL"), vec![1, 2]),

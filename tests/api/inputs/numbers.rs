@@ -76,7 +76,7 @@ async fn numbers_of_a_new_attribute_are_floats_if_one_is() {
             assert_eq!(found, values, "{place}: {write}");
         }
     }
-    // An attribute that has its type keeps it, one that the request declares too.
+    // An attribute keeps its type, whether existing or declared by the request.
     let app = app(&[]).await;
     post(&app, WRITE, &json!({"upsert_rows": [{"id": 1, "a": 1}]})).await;
     refused(
@@ -269,7 +269,7 @@ async fn number_that_json_has_not_is_refused_by_row_id_and_attribute() {
         &["found True, which JSON writes in small letters"],
     )
     .await;
-    // Texts that only look so.
+    // Strings that only resemble such numbers.
     post(
         &app,
         WRITE,

@@ -79,7 +79,7 @@ async fn lists_of_one_length_become_vectors_by_a_schema_alone() {
         );
         let expected = json!([{"id": 2, "$dist": 0.0}, {"id": 3, "$dist": 0.5}, {"id": 1, "$dist": 2.0, "n": 1}]);
         assert_eq!(nearest(&app).await, expected, "{place}");
-        // Sent again it changes nothing, and documents of both times live on side by side.
+        // Resending changes nothing, and old and new documents coexist.
         assert_eq!(
             post(&app, WRITE, &write).await["rows_affected"],
             0,
@@ -136,7 +136,7 @@ async fn lists_that_are_no_vectors_stay_lists() {
         refused(&app, WRITE, write, &[part]).await;
     }
     assert_eq!(rows_and_types(&app).await, before);
-    // By the endpoint of schemas, which has the metric within.
+    // Through the schema endpoint, where the metric is part of the schema.
     post(&app, WRITE, &json!({"deletes": [3]})).await;
     let schema = json!({"a": {"type": "[2]i8", "ann": {"distance_metric": "dot_product"}}});
     let told = post(&app, "/v1/namespaces/ns/schema", &schema).await;

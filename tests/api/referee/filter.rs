@@ -1,4 +1,4 @@
-//! What a filter means for one document, and which filters are refused.
+//! Filter validation and per-document evaluation.
 
 use std::cmp::Ordering;
 
@@ -8,7 +8,7 @@ use super::model::{Doc, Model, Refused, SEMANTICS, SHAPE};
 use super::pattern;
 use super::value::{Datum, Id, Kind, Scalar, order, read, read_scalar};
 
-/// An operand of an operator that this test has: the operand read in the attribute's type.
+/// A predicate's operand, parsed as the attribute's type.
 enum Operand {
     Null,
     One(Datum),
@@ -28,7 +28,7 @@ const OF_ELEMENT: [&str; 6] = [
 const OF_ELEMENTS: [&str; 2] = ["ContainsAny", "NotContainsAny"];
 const GLOBS: [&str; 4] = ["Glob", "NotGlob", "IGlob", "NotIGlob"];
 
-/// Refuses what is no filter, or none for these attributes.
+/// Rejects a filter that is malformed or does not fit the schema.
 pub(super) fn check(model: &Model, filter: &Value) -> Result<(), Refused> {
     let parts = filter.as_array().ok_or(SHAPE)?;
     match parts.as_slice() {
@@ -44,7 +44,7 @@ pub(super) fn check(model: &Model, filter: &Value) -> Result<(), Refused> {
     }
 }
 
-/// Whether a document matches a filter that `check` let pass.
+/// Whether a document matches a filter that `check` accepted.
 pub(super) fn holds(model: &Model, id: &Id, doc: &Doc, filter: &Value) -> bool {
     let parts = filter.as_array().expect("a filter");
     match parts.as_slice() {
@@ -120,7 +120,7 @@ fn operand(model: &Model, name: &str, op: &str, value: &Value) -> Result<Operand
         _ => None,
     };
     let is_list = !matches!(kind, Kind::One(_));
-    // Nothing is known of the elements of a list that never had one: whatever may be one will do.
+    // A list that has always been empty has no element type, so any valid element is accepted.
     let one = |value: &Value| match element {
         Some(scalar) => read_scalar(scalar, value).ok_or(SEMANTICS),
         None if value.is_null() || value.is_array() => Err(SEMANTICS),
@@ -180,7 +180,7 @@ fn list_of_one_type(value: &Value) -> Result<(), Refused> {
 }
 
 fn test(found: Option<&Datum>, op: &str, operand: &Operand) -> bool {
-    // The elements of a list; of a scalar itself; of a missing value none.
+    // A scalar counts as one element, a missing value as none.
     let elements: &[Datum] = match found {
         None => &[],
         Some(Datum::List(items)) => items,

@@ -1,9 +1,8 @@
-//! A referee of the HTTP data plane: what requests mean, written from the page on the API with nothing of the
-//! engine, on JSON and plain maps. Random histories of writes, flushes and restarts are played to both, and
-//! every answer of the engine must be the referee's.
+//! A reference model of the HTTP data plane, written from the API documentation on JSON and plain maps, with no engine code.
+//! Random histories of writes, flushes and restarts run against both, and every response must match.
 //!
-//! Read `model.rs` first, then `write.rs`, `filter.rs` and `query.rs`; `make/` invents the requests. A
-//! failing history prints its seed.
+//! Read `model.rs` first, then `write.rs`, `filter.rs` and `query.rs`; `make/` generates the requests. A failing history prints
+//! its seed.
 
 mod filter;
 mod make;
@@ -31,32 +30,32 @@ use query::Expected;
 use seed::Seed;
 use server::Server;
 
-/// Comparisons of a plain run.
+/// Comparisons in a default run.
 const COMPARISONS: u64 = 20_000;
-/// Writes, flushes and the like of a history.
+/// Steps (writes, flushes and so on) per history.
 const STEPS: usize = 40;
-/// Queries after each of them.
+/// Queries after each step.
 const QUERIES: usize = 10;
 
-/// What was compared.
+/// Coverage counters.
 #[derive(Debug, Default)]
 struct Tally {
     comparisons: u64,
-    /// Answers by status.
+    /// Responses by status.
     statuses: BTreeMap<u16, u64>,
-    /// Queries that find some of the documents and not all.
+    /// Queries that match some but not all documents.
     telling: u64,
-    /// Queries whose documents lie in memory and in several segments.
+    /// Queries that span the tail and several segments.
     spread: u64,
-    /// Segments that queries left out by their smallest and largest values.
+    /// Segments pruned by min/max statistics.
     pruned: u64,
     flushes: u64,
     restarts: u64,
-    /// Pages of longer answers.
+    /// Pages of paginated results.
     pages: u64,
 }
 
-/// A namespace: what the referee thinks of it, and what it will be filled with.
+/// A namespace's model and the plan for populating it.
 struct Namespace {
     name: &'static str,
     model: Model,
@@ -102,7 +101,7 @@ impl History {
         }
     }
 
-    /// Changes a namespace, or only where its documents are.
+    /// Changes a namespace's contents, or only where they are stored.
     async fn change(&mut self, namespace: &mut Namespace, tally: &mut Tally) {
         let Namespace { name, model, plan } = namespace;
         match self.seed.below(24) {
@@ -159,7 +158,7 @@ impl History {
         }
     }
 
-    /// Looks at all of a namespace.
+    /// Checks a whole namespace.
     async fn look(&mut self, namespace: &Namespace, tally: &mut Tally) {
         let Namespace { name, model, .. } = namespace;
         let query = json!({"rank_by": ["id", "asc"], "limit": 10_000, "include_attributes": true});
@@ -183,7 +182,7 @@ impl History {
         let path = format!("/v2/namespaces/{name}/query");
         let expected = model.query(query);
         let mut query = query.clone();
-        // A filter may be text as well. What is wrong with it may have another status there.
+        // Only valid filters are sent as text: an invalid one may get a different status in that form.
         let text = make::sentence(&query["filters"]).filter(|_| expected.is_ok());
         if let Some(text) = text.filter(|_| self.seed.once_in(6)) {
             query["filters"] = json!(text);
@@ -217,7 +216,7 @@ impl History {
                  step {}: {path} {body}\nthe referee: {difference}\nthe engine: {status} {answer}",
                 self.number, self.step
             );
-            // The longest text, of which only the length matters.
+            // Abbreviate the longest text; only its length matters.
             panic!("{}", text.replace(&"l".repeat(4_096), "(long)"));
         }
     }

@@ -1,4 +1,4 @@
-//! One namespace as its clients have reason to believe it is: its schema, and its documents in a map.
+//! The client-visible model of a namespace: a schema and a map of documents.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,17 +6,17 @@ use serde_json::{Map, Value};
 
 use super::value::{Datum, Id, Kind, Scalar, read};
 
-/// A document's attributes; null ones are not there.
+/// A document's non-null attributes.
 pub(super) type Doc = BTreeMap<String, Datum>;
 
-/// The status of a refusal.
+/// The HTTP status of a rejected request.
 pub(super) type Refused = u16;
 
 /// JSON of the wrong shape.
 pub(super) const SHAPE: Refused = 422;
-/// Of the right shape, but without sense here.
+/// Well-formed but semantically invalid.
 pub(super) const SEMANTICS: Refused = 400;
-/// A namespace that is not there.
+/// The namespace does not exist.
 pub(super) const ABSENT: Refused = 404;
 
 #[derive(Debug, Clone, PartialEq)]
@@ -47,7 +47,7 @@ impl Model {
         vectors.map(|(name, _)| name.clone()).collect()
     }
 
-    /// Reads an id as one of this namespace, whose first id decides what ids are.
+    /// Parses an id; the namespace's first id determines the id type.
     pub(super) fn read_id(&mut self, value: &Value) -> Result<Id, Refused> {
         let looks = match value {
             Value::String(_) => Scalar::Text,
@@ -58,7 +58,7 @@ impl Model {
         Id::read(kind, value).ok_or(SEMANTICS)
     }
 
-    /// Applies the `schema` of a request, but for metrics: gives those that it names.
+    /// Applies a request's `schema`, except for its metrics, which are returned.
     pub(super) fn declare(&mut self, schema: &Value) -> Result<BTreeSet<String>, Refused> {
         let mut metrics = BTreeSet::new();
         let schema = schema.as_object().ok_or(SHAPE)?;
@@ -140,7 +140,7 @@ impl Model {
         Ok(metrics)
     }
 
-    /// Adds the attributes of a document that nobody declared.
+    /// Infers a document's undeclared attributes.
     pub(super) fn infer(&mut self, document: &Map<String, Value>) -> Result<(), Refused> {
         for (name, value) in document {
             if name == "id" {
@@ -170,7 +170,7 @@ impl Model {
         Ok(())
     }
 
-    /// Makes attributes of integers that were new to the request floats where any of its values is one.
+    /// Widens the request's new integer attributes to float if any of their values is a float.
     pub(super) fn widen(
         &mut self,
         before: &BTreeMap<String, Attribute>,
@@ -200,7 +200,7 @@ impl Model {
         let mut typed = Vec::new();
         for (name, value) in document.iter().filter(|(name, _)| *name != "id") {
             let Some(attribute) = self.attributes.get(name) else {
-                // Only null names attributes that are not there.
+                // An attribute can be unknown here only if its value is null.
                 continue;
             };
             if value.is_null() {

@@ -1,4 +1,4 @@
-//! Several queries at once, and the one list that their rows may become.
+//! Multi-queries and result fusion.
 
 use std::collections::BTreeMap;
 

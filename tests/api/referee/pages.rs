@@ -1,4 +1,4 @@
-//! Answers read page by page, while what they are about changes: together they are the answer of the first page's state.
+//! Pagination under concurrent changes: together the pages must equal the result at the first page's state.
 
 use serde_json::{Value, json};
 
@@ -7,13 +7,13 @@ use super::query::{Expected, Rows};
 use super::totals::Totals;
 use super::{History, Namespace, Tally, verdict};
 
-/// Pages after which a walk ends.
+/// Maximum pages per walk.
 const PAGES_MAX: usize = 12;
-/// Tries to find a question that has pages.
+/// Attempts to generate a query that can be paginated.
 const TRIES: usize = 6;
 
 impl History {
-    /// Asks for all pages of a random question; the namespace changes and the server restarts between them.
+    /// Fetches all pages of a random query, with namespace changes and restarts in between.
     pub(super) async fn walk(&mut self, namespace: &mut Namespace, tally: &mut Tally) {
         let Some((question, expected)) = self.question(namespace) else {
             return;
@@ -35,7 +35,7 @@ impl History {
             let (status, answer) = self.server.ask("POST", &path, &query).await;
             let verdict = match status {
                 404 if page > 0 && !namespace.model.exists => return,
-                // Another namespace has the name by now.
+                // The name has since been reused.
                 410 if page > 0 => return self.dropped(&expected, &answer),
                 200 => of_page(&expected, begin, page_rows, &answer),
                 _ => Err("expected a page".to_owned()),
@@ -55,7 +55,7 @@ impl History {
         assert!(gone, "history {}: {answer}, {expected:?}", self.number);
     }
 
-    /// A question that has pages, and its whole answer now.
+    /// A query that can be paginated, and its full current result.
     fn question(&mut self, namespace: &Namespace) -> Option<(Value, Expected)> {
         let Namespace { model, plan, .. } = namespace;
         for _ in 0..TRIES {
@@ -94,7 +94,7 @@ fn has_pages(query: &Value) -> bool {
     query["queries"].is_null() && query["limit"]["per"].is_null() && is_ordered
 }
 
-/// Compares one page: what it holds, and whether more follow.
+/// Checks a page's contents and whether more pages follow.
 fn of_page(
     expected: &Expected,
     begin: usize,

@@ -1,4 +1,4 @@
-//! Globs by trying every way to share a text out, and a few regular expressions by what they mean.
+//! A backtracking glob matcher, and hand-written equivalents of a few regular expressions.
 
 /// Globs that the matcher below understands: `?`, `*`, `[ab]`, `[!ab]`, `[a-c]`, `{a,b}` and plain characters.
 pub(super) const GLOBS: [&str; 14] = [
@@ -6,12 +6,12 @@ pub(super) const GLOBS: [&str; 14] = [
     "\u{e9}*",
 ];
 
-/// Globs that are none.
+/// Invalid globs.
 pub(super) const NO_GLOBS: [&str; 2] = ["[", "{a"];
 
 type Meaning = fn(&str) -> bool;
 
-/// Regular expressions, and what they mean.
+/// Regular expressions with equivalent predicates.
 pub(super) const REGEXES: [(&str, Meaning); 10] = [
     ("", |_| true),
     ("b$", |text| text.ends_with('b')),
@@ -33,7 +33,7 @@ pub(super) const REGEXES: [(&str, Meaning); 10] = [
     ("\\s", |text| text.contains(char::is_whitespace)),
 ];
 
-/// Regular expressions that are none, or none that takes linear time.
+/// Regular expressions that are invalid or cannot run in linear time.
 pub(super) const NO_REGEXES: [&str; 3] = ["[", "(?=a)", "(a)\\1"];
 
 pub(super) fn glob(glob: &str, text: &str, fold: bool) -> bool {
@@ -47,7 +47,7 @@ pub(super) fn glob(glob: &str, text: &str, fold: bool) -> bool {
 pub(super) fn regex(pattern: &str, text: &str) -> bool {
     match REGEXES.iter().find(|(known, _)| *known == pattern) {
         Some((_, meaning)) => meaning(text),
-        // Of letters, digits and hyphens only.
+        // The pattern has only letters, digits and hyphens.
         None => text.contains(pattern),
     }
 }

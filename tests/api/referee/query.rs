@@ -1,4 +1,4 @@
-//! What a query finds: every document that matches, in its place.
+//! Query evaluation: every matching document, in rank order.
 
 use std::cmp::Ordering;
 
@@ -28,7 +28,7 @@ const FIELDS: [&str; 15] = [
     "plan",
 ];
 
-/// A distance or score, and how far from it that of an answer may be; none in an order.
+/// A distance or score with its tolerance; `None` when ordering by attributes.
 pub(super) type Dist = Option<(f64, f64)>;
 
 /// A document that matches.
@@ -36,13 +36,13 @@ pub(super) type Dist = Option<(f64, f64)>;
 pub(super) struct Found {
     pub(super) id: Id,
     pub(super) dist: Dist,
-    /// The row as it comes back, but for the distance and what is computed.
+    /// The returned row, without the distance and computed values.
     pub(super) row: Value,
-    /// What is computed; none is left out.
+    /// Computed values; `None` is omitted from the row.
     pub(super) computed: Vec<(String, Dist)>,
 }
 
-/// What a query should answer.
+/// The expected result of a query.
 #[derive(Debug)]
 pub(super) enum Expected {
     Rows(Rows),
@@ -50,10 +50,10 @@ pub(super) enum Expected {
     Several(Vec<Expected>),
 }
 
-/// The rows that a query should answer.
+/// The expected rows of a query.
 #[derive(Debug)]
 pub(super) struct Rows {
-    /// All that match, in order.
+    /// All matches, in order.
     pub(super) found: Vec<Found>,
     pub(super) offset: usize,
     pub(super) limit: usize,
@@ -62,7 +62,7 @@ pub(super) struct Rows {
 }
 
 impl Rows {
-    /// Those that come back.
+    /// The matches that are returned.
     pub(super) fn window(&self) -> Vec<&Found> {
         self.found
             .iter()
@@ -72,14 +72,14 @@ impl Rows {
     }
 }
 
-/// How documents are ranked.
+/// The ranking of documents.
 enum Rank {
     Order(Vec<(String, bool)>),
     Vector(String, Vec<f32>),
     Score(Score),
 }
 
-/// What is computed of a document.
+/// A value computed per document.
 enum Compute {
     Score(Score),
     Distance(String, Vec<f32>),
@@ -102,7 +102,7 @@ impl Model {
         self.ask(sent, encoding(field("vector_encoding"))?)
     }
 
-    /// Answers one question.
+    /// Evaluates one subquery.
     pub(super) fn ask(&self, sent: &Map<String, Value>, base64: bool) -> Result<Expected, Refused> {
         if sent.keys().any(|name| !FIELDS.contains(&name.as_str())) {
             return Err(SEMANTICS);
@@ -253,7 +253,7 @@ impl Model {
         self.metric.as_deref().expect("vectors have a metric")
     }
 
-    /// Leaves out rows of which there are enough alike before them.
+    /// Drops rows that exceed the per-value limit.
     fn limit_alike(
         &self,
         per: &Value,
@@ -358,7 +358,7 @@ impl Model {
                         found.then_some((id, doc, Some((score, 1e-9 * score))))
                     })
                     .collect();
-                // Stable, and they come in the order of ids.
+                // The sort is stable and the input is in id order.
                 let score = |found: Dist| found.expect("a score").0;
                 found.sort_by(|one, other| score(other.2).total_cmp(&score(one.2)));
                 found
@@ -412,7 +412,7 @@ fn by_key((name, descending): &(String, bool), one: (&Id, &Doc), other: (&Id, &D
     }
 }
 
-/// The distance, and how much of it is lost in 32 bits.
+/// The distance and its `f32` error bound.
 fn distance(metric: &str, query: &[f32], row: &[f32]) -> (f64, f64) {
     let pairs = || {
         let row = row.iter().copied().map(f64::from);
@@ -433,11 +433,11 @@ fn distance(metric: &str, query: &[f32], row: &[f32]) -> (f64, f64) {
         }
         _ => (-dot, product),
     };
-    // Adding nothing makes -0.0, which sorts by itself, 0.0.
+    // Adding zero turns -0.0, which sorts separately, into 0.0.
     (dist + 0.0, 1e-4 * f64::abs(dist) + 1e-6 * scale)
 }
 
-/// `limit`, or `top_k`; none where neither is there.
+/// `limit` or `top_k`; `None` if both are absent.
 fn limit_of(sent: &Map<String, Value>) -> Result<Option<usize>, Refused> {
     match (sent.get("limit"), sent.get("top_k")) {
         (Some(_), Some(_)) => Err(SEMANTICS),

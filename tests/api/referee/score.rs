@@ -19,7 +19,7 @@ const FUNCTIONS: [&str; 7] = [
     "Dist",
 ];
 
-/// An expression whose names and numbers fit.
+/// A validated rank expression.
 #[derive(Debug)]
 pub(super) enum Score {
     Filter(Value),
@@ -33,7 +33,7 @@ pub(super) enum Score {
     Decay(Box<Score>, f64, f64),
 }
 
-/// What the rules ask of an expression's values.
+/// The properties of an expression's values that validation depends on.
 struct Nature {
     signed: bool,
     time: bool,
@@ -51,7 +51,7 @@ impl Score {
         Ok(score)
     }
 
-    /// The score of a document, none where a value is missing, and whether the document is in the answer at all.
+    /// A document's score (`None` if a value is missing) and whether the document is in the result.
     pub(super) fn of(&self, model: &Model, id: &Id, doc: &Doc) -> (Option<f64>, bool) {
         let each = |clauses: &[Self]| -> Vec<(Option<f64>, bool)> {
             clauses.iter().map(|one| one.of(model, id, doc)).collect()
@@ -94,7 +94,7 @@ impl Score {
             }
             Self::Product(weight, clause) => {
                 let (score, found) = clause.of(model, id, doc);
-                // A filter that counts for nothing finds nothing.
+                // A filter with zero weight matches nothing.
                 let counts = *weight != 0.0 || clause.has_values();
                 (score.map(|score| weight * score), found && counts)
             }

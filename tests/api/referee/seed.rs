@@ -1,4 +1,4 @@
-//! Small numbers from a seed, the same on every machine.
+//! A seeded, portable RNG.
 
 #[derive(Debug, Clone)]
 pub(crate) struct Seed(u64);
@@ -20,7 +20,7 @@ impl Seed {
         usize::try_from(self.next() % end as u64).expect("below a usize")
     }
 
-    /// Once in so many times.
+    /// True with probability 1 / `times`.
     pub(crate) fn once_in(&mut self, times: usize) -> bool {
         self.below(times) == 0
     }
@@ -29,7 +29,7 @@ impl Seed {
         of[self.below(of.len())].clone()
     }
 
-    /// All of them, in another order.
+    /// A random permutation.
     pub(crate) fn shuffled<T: Clone>(&mut self, of: &[T]) -> Vec<T> {
         let mut rest = of.to_vec();
         let n_all = rest.len();
@@ -38,7 +38,7 @@ impl Seed {
             .collect()
     }
 
-    /// Some of them, in another order, at most `most`.
+    /// A shuffled sample of at most `most` items.
     pub(crate) fn some<T: Clone>(&mut self, of: &[T], most: usize) -> Vec<T> {
         let wanted = self.below(most.min(of.len()) + 1);
         let mut all = self.shuffled(of);

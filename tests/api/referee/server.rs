@@ -28,7 +28,7 @@ impl Server {
         }
     }
 
-    /// Forgets everything but the store.
+    /// Discards all state except the store.
     pub(crate) fn restart(&mut self) {
         if self.prints {
             println!("restart");

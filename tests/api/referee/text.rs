@@ -1,4 +1,4 @@
-//! Texts with a meaning: times, UUIDs, base64.
+//! Text formats: timestamps, UUIDs, base64.
 
 /// The canonical form of a UUID with hyphens.
 pub(super) fn uuid(text: &str) -> Option<String> {
@@ -27,7 +27,7 @@ fn year_days(year: i64) -> i64 {
     if is_leap(year) { 366 } else { 365 }
 }
 
-/// Milliseconds since 1970 of ISO 8601 text: a date, perhaps a time, perhaps a zone.
+/// Parses an ISO 8601 date with optional time and zone into Unix milliseconds.
 pub(super) fn milliseconds(text: &str) -> Option<i64> {
     if !text.is_ascii() || text.len() < 10 {
         return None;
@@ -88,7 +88,7 @@ fn numbers(text: &str, between: char, lengths: &[usize]) -> Option<Vec<i64>> {
     fit.then(|| parts.iter().map(parse).collect())?
 }
 
-/// A time as it comes back: in UTC, with nine digits of a second.
+/// Formats a timestamp as the API does: UTC, with nine fractional digits.
 pub(super) fn time(ms: i64) -> String {
     let (mut days, in_day) = (ms.div_euclid(DAY_MS), ms.rem_euclid(DAY_MS));
     let mut year = 1970;

@@ -1,4 +1,4 @@
-//! Numbers over rows: what `aggregate_by` and `group_by` answer.
+//! Aggregates: the results of `aggregate_by` and `group_by`.
 
 use std::cmp::Ordering;
 
@@ -7,21 +7,21 @@ use serde_json::{Map, Value};
 use super::model::{Doc, Model, Refused, SEMANTICS, SHAPE};
 use super::value::{Datum, Kind, Scalar, order, shown};
 
-/// A number over rows.
+/// An aggregate value.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Number {
     Whole(i128),
     Float(f64),
 }
 
-/// The numbers of one group, under its keys as they come back.
+/// A group's keys, as returned, and its aggregates.
 #[derive(Debug, Clone)]
 pub(super) struct Group {
     pub(super) keys: Map<String, Value>,
     pub(super) numbers: Vec<(String, Number)>,
 }
 
-/// What to expect: one group without keys where nothing is grouped.
+/// The expected groups; a single keyless one without `group_by`.
 #[derive(Debug)]
 pub(super) struct Totals {
     pub(super) grouped: bool,
@@ -33,7 +33,7 @@ enum Fold {
     Sum(String, bool),
 }
 
-/// A key of groups: label, attribute, whether each element of a list is a group.
+/// A grouping key: label, attribute, and whether each list element forms a group.
 struct By {
     label: String,
     attribute: String,
@@ -222,7 +222,7 @@ fn number(fold: &Fold, docs: &[&Doc]) -> Number {
         });
         return Number::Whole(whole.sum());
     }
-    // Parts without overlap, each sum of two kept with what it lost.
+    // Non-overlapping partial sums; each addition keeps its rounding error.
     let mut parts: Vec<f64> = Vec::new();
     for value in values {
         let Datum::Float(value) = value else {

@@ -1,4 +1,4 @@
-//! Types and values as a client knows them: what fits a type, how values compare, how they come back.
+//! Client-visible types and values: parsing, comparison and formatting.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -48,7 +48,7 @@ impl Scalar {
 pub(super) enum Kind {
     One(Scalar),
     List(Scalar),
-    /// A list that nobody has put anything into yet.
+    /// A list that has always been empty.
     ListOfUnknown,
     Vector(usize, Width),
     /// Weights by name.
@@ -56,7 +56,7 @@ pub(super) enum Kind {
     Bytes,
 }
 
-/// What the components of a vector are rounded to.
+/// The element type of a vector.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Width {
     F32,
@@ -81,7 +81,7 @@ impl Width {
     }
 }
 
-/// The nearest number of 16 bits, of two the even one; `None` where it would be infinite.
+/// Rounds to the nearest `f16`, ties to even; `None` on overflow.
 fn half(number: f32) -> Option<f32> {
     let number = f64::from(number);
     let exponent = (-14..16)
@@ -138,7 +138,7 @@ impl Kind {
         !matches!(self, Self::Vector(..) | Self::Sparse | Self::Bytes)
     }
 
-    /// The type of an attribute that nobody declared, by its first value; `None` where it has none.
+    /// Infers an undeclared attribute's type from its first value; `None` if it has no type.
     pub(super) fn of_value(name: &str, value: &Value) -> Option<Self> {
         if name == "vector" {
             return vector(value).map(|numbers| Self::Vector(numbers.len(), Width::F32));
@@ -148,7 +148,7 @@ impl Kind {
         };
         match items.as_slice() {
             [] => Some(Self::ListOfUnknown),
-            // A list of whole numbers and fractions is one of fractions.
+            // A mix of integers and floats is a list of floats.
             all if all.iter().all(Value::is_number) && all.iter().any(Value::is_f64) => {
                 Some(Self::List(Scalar::Float))
             }
@@ -167,7 +167,7 @@ fn scalar_of(value: &Value) -> Option<Scalar> {
     }
 }
 
-/// A value of a type. Numbers without fraction, and times in milliseconds, are `Whole`; UUIDs are `Text`.
+/// A typed value. Integers and millisecond timestamps are `Whole`; UUIDs are `Text`.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Datum {
     Bool(bool),
@@ -221,7 +221,7 @@ pub(super) fn read_scalar(scalar: Scalar, value: &Value) -> Option<Datum> {
             let whole = || whole(value).filter(|int| *int >= 0);
             int.or_else(whole).map(Datum::Whole)
         }
-        // Adding nothing makes -0.0, which is equal, 0.0.
+        // Adding zero turns -0.0 into 0.0.
         Scalar::Float => value.as_f64().map(|float| Datum::Float(float + 0.0)),
         Scalar::Uuid => text::uuid(value.as_str()?).map(Datum::Text),
         Scalar::Time => text::milliseconds(value.as_str()?).map(|ms| Datum::Whole(ms.into())),
@@ -229,7 +229,7 @@ pub(super) fn read_scalar(scalar: Scalar, value: &Value) -> Option<Datum> {
     }
 }
 
-/// The integer that a float stands for; above 2^53 it may be another one.
+/// The integer that a float represents; above 2^53 it is ambiguous.
 fn whole(value: &Value) -> Option<i128> {
     let float = value.as_f64().filter(|_| value.is_f64())?;
     let is_exact = float.trunc() == float && float.abs() < 2_f64.powi(53);
@@ -285,7 +285,7 @@ pub(super) fn order(one: &Datum, other: &Datum) -> Ordering {
     }
 }
 
-/// How a value comes back.
+/// Formats a value as the API returns it.
 pub(super) fn shown(kind: Kind, datum: &Datum, base64: bool) -> Value {
     match (kind, datum) {
         (Kind::One(Scalar::Time) | Kind::List(Scalar::Time), Datum::Whole(ms)) => {
@@ -308,12 +308,12 @@ pub(super) fn shown(kind: Kind, datum: &Datum, base64: bool) -> Value {
             let bytes: Vec<u8> = numbers.iter().copied().flat_map(f32::to_le_bytes).collect();
             json!(text::to_base64(&bytes))
         }
-        // The shortest text that is the number, as the number that JSON makes of it.
+        // The shortest round-trip decimal, parsed as JSON.
         (_, Datum::Vector(numbers)) => numbers.iter().map(|number| shortest(*number)).collect(),
     }
 }
 
-/// An id: of a namespace all are of one kind, and UUIDs are text.
+/// An id. All ids of a namespace have one kind; UUIDs are text.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Id {
     Number(u64),
@@ -345,7 +345,7 @@ impl Id {
     }
 }
 
-/// A component as JSON writes numbers of 32 bits, read again.
+/// Round-trips a component through the JSON encoding of `f32`.
 fn shortest(number: f32) -> Value {
     let text = serde_json::to_string(&number).expect("a number");
     serde_json::from_str(&text).expect("a number")

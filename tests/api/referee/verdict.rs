@@ -1,4 +1,4 @@
-//! Whether an answer is the one to expect.
+//! Comparison of actual and expected responses.
 
 use serde_json::{Value, json};
 
@@ -6,7 +6,7 @@ use super::model::Refused;
 use super::query::{Expected, Found, Rows};
 use super::totals::{Group, Number, Totals};
 
-/// Compares the answer to a query.
+/// Checks a query response.
 pub(super) fn of_query(
     expected: &Result<Expected, Refused>,
     status: u16,
@@ -22,7 +22,7 @@ pub(super) fn of_query(
     of_ask(expected, answer)
 }
 
-/// Compares the answer to one question, or to several.
+/// Checks the result of one subquery or several.
 pub(super) fn of_ask(expected: &Expected, answer: &Value) -> Result<(), String> {
     if let Expected::Several(several) = expected {
         let results = answer["results"].as_array().ok_or("no list of results")?;
@@ -70,7 +70,7 @@ fn of_group(expected: &Group, found: &Value) -> bool {
                 Number::Whole(number) => match (i64::try_from(*number), u64::try_from(*number)) {
                     (Ok(number), _) => *found == json!(number),
                     (_, Ok(number)) => *found == json!(number),
-                    // Beyond what the reader of this test keeps exact.
+                    // Beyond the range that this test's JSON parser keeps exact.
                     _ => found.as_f64() == Some(*number as f64),
                 },
                 Number::Float(number) => {
@@ -105,7 +105,7 @@ fn of_rows(expected: &Rows, answer: &Value) -> Result<(), String> {
             }
             continue;
         };
-        // Near ties may change places: the row must be as far as the one expected here, and as far as it says.
+        // Near ties may swap: the row's distance must match both the one expected at this rank and the one it reports.
         let dist = dist.as_ref().and_then(Value::as_f64).ok_or("no $dist")?;
         let found = expected.found.iter().find(|one| one.row == row);
         let found = found.ok_or_else(|| format!("row {at}: not to be found: {}", show(&window)))?;
@@ -133,7 +133,7 @@ fn of_rows(expected: &Rows, answer: &Value) -> Result<(), String> {
     Ok(())
 }
 
-/// Compares the answer to a write: the fields expected, and none of those that must not be there.
+/// Checks that a write response has the expected fields and no forbidden ones.
 pub(super) fn of_write(
     expected: &Result<Value, Refused>,
     status: u16,
@@ -174,7 +174,7 @@ pub(super) fn of_write(
     Ok(())
 }
 
-/// Compares a refusal.
+/// Checks an error response.
 pub(super) fn refusal(refused: Refused, status: u16, answer: &Value) -> Result<(), String> {
     let says = answer["status"] == "error" && answer["error"].is_string();
     if status == refused && says {
@@ -183,7 +183,7 @@ pub(super) fn refusal(refused: Refused, status: u16, answer: &Value) -> Result<(
     Err(format!("expected status {refused}, found {status}"))
 }
 
-/// Whether what is computed of a row is near what it should be.
+/// Whether a row's computed values are within tolerance.
 fn near(wanted: &Found, computed: &[Option<Value>]) -> bool {
     let mut pairs = wanted.computed.iter().zip(computed);
     pairs.all(|((_, wanted), found)| match (wanted, found) {

@@ -1,4 +1,4 @@
-//! What a write does to a namespace, and what it answers.
+//! The effect of a write on a namespace, and its response.
 
 use std::collections::BTreeSet;
 
@@ -32,8 +32,7 @@ const METRICS: [&str; 3] = ["cosine_distance", "euclidean_squared", "dot_product
 type Sent = Map<String, Value>;
 
 impl Model {
-    /// Writes all of a request or nothing; gives the fields of the answer that the API settles, with lists
-    /// of ids sorted.
+    /// Applies a request atomically; returns the response fields that the API specifies, with id lists sorted.
     pub(super) fn write(&mut self, body: &Value) -> Result<Value, Refused> {
         let mut next = self.clone();
         let answer = next.apply(body)?;
@@ -41,7 +40,7 @@ impl Model {
         Ok(answer)
     }
 
-    /// Changes the schema by a body that is nothing else.
+    /// Applies a schema-only request.
     pub(super) fn update_schema(&mut self, schema: &Value) -> Result<(), Refused> {
         if !self.exists {
             return Err(ABSENT);
@@ -246,7 +245,7 @@ impl Model {
         Ok(())
     }
 
-    /// Whether a condition holds for a document, with the values of the new one where it asks for them.
+    /// Whether a condition holds for a document, resolving references to the new document.
     fn allows(
         &self,
         condition: Option<&Value>,
@@ -272,7 +271,7 @@ impl Model {
         ids.iter().map(|id| self.read_id(id)).collect()
     }
 
-    /// Lets the schema grow by what is declared, then by what `bring` adds, and settles vectors and metric.
+    /// Extends the schema with the declarations, then with what `bring` adds, and resolves vectors and metric.
     fn settle(
         &mut self,
         schema: Option<&Value>,

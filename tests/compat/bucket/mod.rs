@@ -1,7 +1,7 @@
-//! Golden buckets: whole stores that older versions wrote, with what they must answer for ever.
+//! Golden buckets: whole stores written by older versions, with the responses they must always produce.
 //!
-//! `tests/golden/bucket/v1/` is a store, `v1.json` the questions with their answers, and the bytes to
-//! flip in a copy. None is ever rewritten: a new format level adds one to `VERSIONS`.
+//! `tests/golden/bucket/v1/` is a store; `v1.json` lists requests, responses and the bytes to flip in a copy. Neither is ever
+//! rewritten: a new format level adds an entry to `VERSIONS`.
 
 mod story;
 mod world;
@@ -20,7 +20,7 @@ const VERSIONS: [&str; 4] = ["v1", "v2", "v3", "v4"];
 
 struct Golden {
     objects: Objects,
-    /// Questions with the answers: `method`, `path`, `body`, `status`, `answer`.
+    /// Requests and responses: `method`, `path`, `body`, `status`, `answer`.
     asked: Vec<Value>,
     /// `object` and `at`.
     flips: Vec<(String, usize)>,
@@ -67,7 +67,7 @@ impl Golden {
             }));
         }
         server.finish().await;
-        // Begin, middle and end of the last object of each kind.
+        // Start, middle and end of the last object of each kind.
         let last: BTreeMap<&str, (&String, usize)> = objects
             .iter()
             .filter(|(_, bytes)| !bytes.is_empty())
@@ -83,7 +83,7 @@ impl Golden {
         }
     }
 
-    /// Reads one; the newest is written where it is missing and that is asked for.
+    /// Loads a golden bucket; on request, creates the newest if it is missing.
     fn read(version: &str) -> Self {
         let folder = folder();
         let text = super::goldens::read(&format!("{}/{version}.json", folder.display()), || {
@@ -104,7 +104,7 @@ impl Golden {
         }
     }
 
-    /// One question and one flip a line.
+    /// Serializes one request or flip per line.
     fn text(&self) -> Vec<u8> {
         let flips = self.flips.iter();
         let flips: Vec<String> = flips
@@ -119,7 +119,7 @@ impl Golden {
         text.into_bytes()
     }
 
-    /// Asks a server that has seen nothing; gives for each question what was expected and what came.
+    /// Sends each request to a cold server; returns the expected and actual responses.
     async fn ask(&self, bucket: &Folder) -> Vec<(Step, (u16, Value), (u16, Value))> {
         let server = Server::on(bucket, 9).await;
         server.begin_nothing();
@@ -177,7 +177,7 @@ fn bucket_of_each_version_takes_writes_and_flushes() {
     }
 }
 
-/// Replaces a document, adds one, flushes, and looks from a cold server.
+/// Replaces a document, adds one, flushes, and verifies from a cold server.
 async fn writes_stay(bucket: &Folder, shelf: &story::Shelf) {
     let rows = |(status, answer): (u16, Value)| {
         assert_eq!(status, 200, "{}: {answer}", shelf.name);
@@ -186,7 +186,7 @@ async fn writes_stay(bucket: &Folder, shelf: &story::Shelf) {
     let server = Server::on(bucket, 20).await;
     let before = rows(server.send(&story::everything(shelf.name)).await);
     if shelf.name != "again" {
-        // It was answered when the bucket was made: not applied again.
+        // Acknowledged when the bucket was created, so not applied again.
         let (status, answer) = server.send(&shelf.keyed()).await;
         assert_eq!(
             (status, &answer["rows_upserted"]),
@@ -250,7 +250,7 @@ fn bucket_of_each_version_merges_and_collects_and_answers_the_same() {
     }
 }
 
-/// Leaves out what tells of the log: it goes on with a merge.
+/// Strips the fields that describe the log, which a merge advances.
 fn of_documents(mut answer: Value) -> Value {
     if let Some(fields) = answer.as_object_mut() {
         for name in ["performance", "index", "updated_at", "last_write_at"] {
@@ -281,7 +281,7 @@ fn bucket_with_a_flipped_byte_is_named_or_answers_the_same() {
                 *named.entry(kind_of(key)).or_default() += 1;
             }
         }
-        // The others have a copy to fall back to, or are read by nobody.
+        // Other kinds have a fallback copy or are never read.
         for kind in ["slot", "parquet", "idx", "dvs", "name"] {
             assert!(
                 named.contains_key(kind),

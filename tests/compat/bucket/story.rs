@@ -1,14 +1,14 @@
-//! What is written into the bucket and what is asked of it afterwards: requests of the API, nothing else.
+//! The API requests that populate the golden bucket and query it afterwards.
 
 use serde_json::{Map, Value, json};
 
-/// One request.
+/// A request.
 #[derive(Debug, Clone)]
 pub(super) struct Step {
     pub(super) method: &'static str,
     pub(super) path: String,
     pub(super) body: Value,
-    /// Its `Idempotency-Key`.
+    /// The `Idempotency-Key` header.
     pub(super) key: Option<&'static str>,
 }
 
@@ -41,13 +41,13 @@ pub(super) fn query(ns: &str, body: Value) -> Step {
     step("POST", format!("/v2/namespaces/{ns}/query"), body)
 }
 
-/// Asks for every document.
+/// A query for all documents.
 pub(super) fn everything(ns: &str) -> Step {
     let body = json!({"rank_by": ["id", "asc"], "limit": 10_000, "include_attributes": true});
     query(ns, body)
 }
 
-/// A namespace with all types: where it lies and what its ids look like.
+/// A namespace with attributes of every type: its name and id format.
 pub(super) struct Shelf {
     pub(super) name: &'static str,
     id: fn(u64) -> Value,
@@ -98,8 +98,8 @@ impl Shelf {
         })
     }
 
-    /// Document `n` as written in round `turn`. All numbers are short in binary, so that distances are
-    /// exact whatever the order of the sums.
+    /// Document `n` as written in round `turn`. All numbers have few significant bits, so distances are exact in any summation
+    /// order.
     fn document(&self, n: u64, turn: u64) -> Value {
         let x = n * 37 + turn * 11;
         let part = |by: u64| (x * by % 41) as f64 / 4.0 - 5.0;
@@ -146,7 +146,7 @@ impl Shelf {
         set("raw", json!(["", "AA==", "/wA="][(x % 3) as usize]));
         let words = json!({"": part(29), "sea": 0.5, format!("w{}", x % 11): -2.0});
         set("words", words);
-        // Nothing says of what it is a list.
+        // A list with no known element type.
         set("none", json!([]));
         Value::Object(document)
     }
@@ -164,7 +164,7 @@ impl Shelf {
         write(self.name, json!({"deletes": ids}))
     }
 
-    /// An insert that takes no document that is there, under a key.
+    /// A keyed insert that overwrites no existing document.
     pub(super) fn keyed(&self) -> Step {
         let body = json!({
             "upsert_rows": [self.document(1, 90), self.document(200, 90)],
@@ -177,7 +177,7 @@ impl Shelf {
     }
 }
 
-/// Rows enough for a bitmap of deletions that does not fit into the log.
+/// Enough rows for a deletion bitmap too large to inline in the log.
 const MANY: &str = "many";
 const MANY_ROWS: u64 = 4_600;
 
@@ -194,7 +194,7 @@ fn many() -> Vec<Step> {
         write(MANY, json!({"deletes": even})),
         flush(MANY),
         write(MANY, json!({"deletes": [1, 4_599]})),
-        // Dropped, and another attribute of that name.
+        // Dropped, then recreated under the same name.
         write(
             MANY,
             json!({
@@ -205,12 +205,12 @@ fn many() -> Vec<Step> {
     ]
 }
 
-/// Vectors enough for an index of them.
+/// Enough vectors to build an index.
 const PLACES: &str = "places";
 const PLACES_ROWS: u64 = 130;
 const PLACES_DIMS: u64 = 1_024;
 
-/// Five rows lie about each place, far from all others: whatever is approximate finds those.
+/// Five rows surround each point, far from all others, so approximate search finds exactly those.
 fn place(row: u64) -> Value {
     let number = |dim: u64| match dim {
         0 => row / 5 * 7_919 % 1_009 + row % 5,
@@ -235,7 +235,7 @@ fn places() -> Vec<Step> {
 /// Deleted and restored.
 const BACK: &str = "back";
 
-/// Text that is searched by its words, in segments and in the log.
+/// Full-text searchable text, in segments and in the log.
 const WORDS: &str = "words";
 
 fn words() -> Vec<Step> {
@@ -292,7 +292,7 @@ fn about_words() -> Vec<Step> {
     steps
 }
 
-/// All that is written, in order; each step must be answered with 200.
+/// All writes, in order; each must return 200.
 pub(super) fn steps() -> Vec<Step> {
     let [tail, segments, again] = &SHELVES;
     let mut steps = vec![
@@ -301,7 +301,7 @@ pub(super) fn steps() -> Vec<Step> {
         tail.delete(&[2, 19, 150]),
         tail.keyed(),
     ];
-    // Two segments, the second of which kills rows of the first, and blocks of the log that are full.
+    // Two segments, the second superseding rows of the first, and full log blocks.
     steps.push(segments.upsert(0..120, 1));
     steps.extend((0..6).map(|n| segments.upsert([n * 3], 2)));
     steps.push(flush(segments.name));
@@ -344,7 +344,7 @@ pub(super) fn steps() -> Vec<Step> {
     steps
 }
 
-/// All that is asked.
+/// All queries.
 pub(super) fn questions() -> Vec<Step> {
     let get = |path: String| step("GET", path, Value::Null);
     let mut steps = vec![get("/v1/namespaces".to_owned())];

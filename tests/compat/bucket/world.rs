@@ -1,4 +1,4 @@
-//! A server over a folder, in this process: the real routes, the real engine, no clock and no chance.
+//! An in-process server on a directory: real routes and engine, deterministic clock and RNG.
 
 use std::sync::Arc;
 
@@ -25,7 +25,7 @@ use tower::ServiceExt;
 use super::story::Step;
 use crate::objects::{Objects, read_all, write_all};
 
-/// When the story begins, and how long each step of it takes.
+/// Start time of the story, and duration of each step.
 const BEGIN_MS: i64 = 1_767_225_600_000;
 const STEP_MS: u64 = 1_500;
 
@@ -67,7 +67,7 @@ impl Folder {
             .expect("a put");
     }
 
-    /// The objects in which a check of the store finds fault.
+    /// The objects that a store check reports as faulty.
     pub(super) async fn faults(&self) -> Vec<String> {
         let clock = Arc::new(ManualClock::new(Timestamp(BEGIN_MS)));
         let mut found = Vec::new();
@@ -84,7 +84,7 @@ impl Folder {
     }
 }
 
-/// One server that has seen nothing before.
+/// A cold server.
 pub(super) struct Server {
     engine: Engine,
     clock: Arc<ManualClock>,
@@ -113,7 +113,7 @@ impl Server {
             },
             keep_blocks: 1,
             history_ms: 0,
-            // What a bucket holds is for the requests to say.
+            // Only requests may determine the bucket's contents.
             compaction: Compaction {
                 enabled: false,
                 ..Compaction::default()
@@ -134,7 +134,7 @@ impl Server {
         Self { engine, clock, app }
     }
 
-    /// Sends a request; gives the status and what of the answer must stay the same for ever.
+    /// Sends a request; returns the status and the part of the response that must never change.
     pub(super) async fn send(&self, step: &Step) -> (u16, Value) {
         let mut request = Request::builder().method(step.method).uri(&step.path);
         if let Some(key) = step.key {
@@ -153,12 +153,12 @@ impl Server {
         (status, lasting(answer))
     }
 
-    /// Has it do what it is asked and nothing by itself: what is damaged stays so.
+    /// Disables background work, so that corruption is not repaired.
     pub(super) fn begin_nothing(&self) {
         self.engine.drain();
     }
 
-    /// Deletes what nothing refers to any more.
+    /// Collects garbage.
     pub(super) async fn collect(&self, name: &str) {
         let name = NamespaceName::parse(name).expect("a legal name");
         for _ in 0..2 {
@@ -172,7 +172,7 @@ impl Server {
     }
 }
 
-/// Leaves out what tells of effort and estimates: later versions may do better.
+/// Strips costs and estimates, which later versions may improve.
 fn lasting(mut answer: Value) -> Value {
     if let Some(fields) = answer.as_object_mut() {
         for name in [

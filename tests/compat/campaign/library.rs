@@ -1,5 +1,5 @@
-//! A small flushed namespace in a local directory: three segments, deletions in the manifest and in an object, a
-//! tail. Two more beside it, one with vectors in clusters. And the questions that are asked of them.
+//! Fixture and queries: a small flushed namespace in a local directory (three segments, deletions in the manifest and in an
+//! object, a tail), and two more namespaces, one with clustered vectors.
 
 use std::collections::BTreeMap;
 
@@ -22,10 +22,10 @@ use elacsym::types::{DistanceMetric, NamespaceId, NamespaceName, Timestamp, WalS
 
 use crate::objects::{Objects, read_all};
 
-/// Documents of the first segment: enough that the bitmap of half of them is an object of its own.
+/// Documents in the first segment: enough that deleting half needs a separate bitmap object.
 const DOCUMENTS: i64 = 6_000;
 
-/// An answer, and the state it is of.
+/// A query result and the state it was read from.
 #[derive(Debug, PartialEq)]
 pub(super) struct Answered {
     pub(super) rows: Vec<Row>,
@@ -46,20 +46,20 @@ fn name() -> NamespaceName {
     NamespaceName::parse("library").expect("a legal name")
 }
 
-/// A second, smaller namespace: objects may be swapped with its own.
+/// A second, smaller namespace to swap objects with.
 fn other() -> NamespaceName {
     NamespaceName::parse("archive").expect("a legal name")
 }
 
-/// A third, whose vectors are found by clusters.
+/// A third namespace, with a clustered vector index.
 fn atlas() -> NamespaceName {
     NamespaceName::parse("atlas").expect("a legal name")
 }
 
-/// Vectors of the atlas: enough for an index of them.
+/// Vectors in the atlas: enough to build an index.
 const MAPS: i64 = 2_200;
 
-/// Five maps of each place lie close together, far from all others, so that codes find just those that are nearest.
+/// The five maps of a place are close together and far from all others, so approximate search is exact.
 fn place_of(map: i64) -> RawValue {
     let place = map / 5;
     let number =
@@ -117,7 +117,7 @@ fn delete(ids: impl IntoIterator<Item = i64>) -> WriteBatch {
     }
 }
 
-/// Everything; what a filter leaves; the nearest; an order.
+/// A full scan, a filter, a vector search and a sort.
 fn questions() -> Vec<Query> {
     let all = Query {
         rank_by: RankBy::Id,
@@ -255,7 +255,7 @@ impl Library {
             compute: Arc::clone(&self.compute),
             metrics: Arc::new(Metrics::new().expect("metric names are unique")),
         };
-        // A merge would leave objects that nothing refers to, while the cases are counted.
+        // A merge would leave unreferenced objects while the cases are counted.
         let compaction = Compaction {
             enabled: false,
             ..Compaction::default()
@@ -272,11 +272,11 @@ impl Library {
         &self.objects
     }
 
-    /// Asks a server that has seen nothing of it before.
+    /// Runs the queries on a cold server.
     pub(super) fn ask(&self) -> Answers {
         self.runtime.block_on(async {
             let engine = self.engine(2).await;
-            // What is damaged stays so: it heals in other tests.
+            // Leave corruption unrepaired; other tests cover repair.
             engine.drain();
             let mut answers = Vec::new();
             let mut asked: Vec<_> = questions()
@@ -298,7 +298,7 @@ impl Library {
         })
     }
 
-    /// The objects in which a check of the store finds fault.
+    /// The objects that a store check reports as faulty.
     pub(super) fn check(&self) -> Vec<String> {
         self.runtime.block_on(async {
             let store = self.store().await;
@@ -324,7 +324,7 @@ impl Library {
         })
     }
 
-    /// Writes objects over, or takes them away.
+    /// Overwrites or deletes objects.
     pub(super) fn write(&self, objects: &BTreeMap<String, Option<Vec<u8>>>) {
         for (key, bytes) in objects {
             let path = self.dir.path().join(key);
@@ -335,7 +335,7 @@ impl Library {
         }
     }
 
-    /// The objects that servers have marked as damaged; the markers are taken away.
+    /// Returns the quarantined objects and removes their markers.
     pub(super) fn take_marks(&self) -> Vec<String> {
         let root = self.dir.path().join(path::QUARANTINE);
         if !root.exists() {

@@ -1,8 +1,8 @@
-//! Damage to a whole store: any object of three flushed namespaces is flipped, cut, taken away or swapped with
-//! another, also of the other namespace. The engine must name it or answer as before, and a check must find it.
+//! Whole-store corruption: any object of three flushed namespaces is bit-flipped, truncated, deleted or swapped, also across
+//! namespaces. The engine must name the object or return unchanged results, and a check must find it.
 //!
-//! What nothing refers to cannot be missed: a name without its only record is no name, and a log without its newest
-//! slot ends earlier. The first is left out here; of the second the answers must be of an earlier state.
+//! The loss of an unreferenced object is undetectable: a name without its only record does not exist, and a log without its
+//! newest slot ends earlier. The first case is excluded; in the second, results must match an earlier state.
 //!
 //! `ELACSYM_TEST_DAMAGE=2000` runs more cases, `ELACSYM_TEST_DAMAGE_SEED` others.
 
@@ -15,7 +15,7 @@ use library::{Answers, Library};
 
 use crate::objects::kind_of;
 
-/// Cases of the test command.
+/// Cases in a default run.
 const CASES: u64 = 100;
 const SEED: u64 = 20_260_101;
 
@@ -32,28 +32,28 @@ impl Random {
     }
 }
 
-/// Objects with other bytes, and in words what was done to them.
+/// Corrupted objects and a description of the corruption.
 struct Damage {
     what: String,
-    /// `None`: it is taken away.
+    /// `None` deletes the object.
     objects: BTreeMap<String, Option<Vec<u8>>>,
 }
 
 impl Damage {
-    /// Whether an object of a kind was taken away.
+    /// Whether an object of this kind was deleted.
     fn takes(&self, kind: &str) -> bool {
         let mut taken = self.objects.iter().filter(|(_, bytes)| bytes.is_none());
         taken.any(|(key, _)| kind_of(key) == kind)
     }
 }
 
-/// A copy that is passed over where it is damaged.
+/// Whether the object is a copy that readers skip if it is corrupt.
 fn is_advisory(key: &str) -> bool {
     key.ends_with("/head") || key.ends_with("~hint")
 }
 
 fn damage(library: &Library, random: &mut Random) -> Damage {
-    // A kind first: slots are many.
+    // Pick the kind first, or slots would dominate.
     let mut kinds: BTreeMap<&str, Vec<&String>> = BTreeMap::new();
     for key in library.objects().keys() {
         kinds.entry(kind_of(key)).or_default().push(key);
@@ -87,7 +87,7 @@ fn damage(library: &Library, random: &mut Random) -> Damage {
             objects: [(key, None)].into(),
         },
         _ => {
-            // Of the same kind half of the time: such a swap looks right to any checksum inside.
+            // Half of the swaps stay within one kind, which internal checksums cannot detect.
             let peers = &kinds[kind_of(&key)];
             let other = match random.below(2) {
                 0 => peers[random.below(peers.len())].clone(),
@@ -102,7 +102,7 @@ fn damage(library: &Library, random: &mut Random) -> Damage {
     }
 }
 
-/// Whether an error is one that damage may cause: it says that data is corrupt, and where.
+/// Whether an error reports corruption and names its location.
 fn names_it(error: &Error, damage: &Damage) -> bool {
     error.kind() == ErrorKind::Corrupted
         && error.code() == "data_corrupt"
@@ -168,7 +168,7 @@ fn campaign_any_damaged_object_is_named_or_harmless() {
         }
         let advisory = changed.iter().all(|key| is_advisory(key));
         let told = changed.iter().any(|key| found.contains(*key));
-        // Nothing refers to a manifest, nor to a slot that no reader of any manifest needs; the newest is not missed.
+        // Manifests, slots that no manifest needs and the newest slot are unreferenced, so their loss goes unnoticed.
         let may_go = damage.takes("manifest")
             || damage.takes("slot") && changed.iter().all(|key| is_newest(&library, key))
             || damage.takes("slot") && matches!(judged, Ok(Seen::Nothing));
@@ -191,12 +191,12 @@ fn campaign_any_damaged_object_is_named_or_harmless() {
     assert!(wrong.is_empty(), "seed {seed}: {wrong:#?}");
 }
 
-/// What a damage came to.
+/// The observed effect of a corruption.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Seen {
-    /// It was named.
+    /// An error named the object.
     Named,
-    /// Nobody noticed, and nothing was wrong.
+    /// Undetected and harmless.
     Nothing,
     /// A slot is gone, and the log ends before it.
     Earlier,

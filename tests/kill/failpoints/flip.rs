@@ -1,4 +1,4 @@
-//! Blocks of segments that arrive with a flipped bit: once, and always.
+//! Transient and persistent bit flips in segment blocks being read.
 
 use elacsym::runtime::failpoint::VARIABLE;
 
@@ -57,7 +57,7 @@ fn failpoint_flipped_block_is_fetched_again_and_named_where_it_stays_wrong() {
     }
     assert!(metric(&armed, "elacsym_cache_corrupt_blocks_total") > 0);
     assert_eq!(client.get("/health").body["quarantined_objects"], 1);
-    // The store is whole: another server, whose memory is, reads it well.
+    // The store is intact: a server without the fault reads it correctly.
     let beside = Server::start(stage.path());
     assert_eq!(Client::new(&beside.url, NAMESPACE).read(&ids), expected);
 }

@@ -1,4 +1,4 @@
-//! Flushes while a failpoint waits in one, and after it has struck.
+//! Flushes while a failpoint is armed, and after it has fired.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -11,8 +11,7 @@ use crate::kills::audit;
 use crate::server::{Process, Server};
 use elacsym::runtime::failpoint::VARIABLE;
 
-/// Blocks go as soon as they may; a claim of the dead is soon taken back. Segments are merged all the time, and
-/// what they were made of goes at once.
+/// Eager truncation, short claim expiry, continuous merges and immediate collection of their inputs.
 pub(super) const FLUSHING: [&str; 7] = [
     "retention.history_ms=0",
     "flush.keep_blocks=0",
@@ -22,12 +21,12 @@ pub(super) const FLUSHING: [&str; 7] = [
     "compaction.dead_rows=1",
     "gc.interval_ms=0",
 ];
-/// An id of no journal: there is always something to flush.
+/// An id outside all journals, so that there is always something to flush.
 const SPARE_ID: u64 = 1_000_000;
 /// Flushes after which nothing of a truncated block is left.
 const FLUSHES_TO_CLEAN: u64 = 3;
 
-/// Asks one server for flushes until it is stopped.
+/// Requests flushes from one server until stopped.
 #[derive(Debug)]
 pub(super) struct Flusher {
     stop: Arc<AtomicBool>,
@@ -44,7 +43,7 @@ impl Flusher {
         Self { stop, thread }
     }
 
-    /// Stops it. Every request was answered with 200 or 503, unless the server dies.
+    /// Stops flushing. Every response must have been 200 or 503, unless the server dies.
     pub(super) fn stop(mut self, dies: bool) {
         self.stop.store(true, Ordering::SeqCst);
         let thread = self.thread.take().expect("stopped once");
@@ -73,7 +72,7 @@ fn flush_until(client: &Client, stop: &AtomicBool) -> Result<(), String> {
     Ok(())
 }
 
-/// Flushes work again, and what was truncated goes.
+/// Checks that flushes work again and truncated blocks are deleted.
 pub(super) fn flush_on(client: &Client, data: &Path, before: Before) {
     for value in 0..FLUSHES_TO_CLEAN {
         client.upsert(&[(SPARE_ID, value)]);
@@ -92,7 +91,7 @@ pub(super) fn flush_on(client: &Client, data: &Path, before: Before) {
     );
 }
 
-/// By the settings a server has by default.
+/// Uses the default settings.
 #[test]
 fn failpoint_claim_of_a_dead_node_holds_a_flush_up_for_seconds() {
     let stages = Stages::set_bare();

@@ -1,8 +1,8 @@
-//! Every named failpoint, each way it can strike, in a real server process.
+//! Every named failpoint with every action, in a real server process.
 //!
-//! `table.rs` says what is promised where, `stage.rs` prepares directories. Here: writers with journals and
-//! idempotency keys, the strike, and then the audit of every write, answered or not, through the process
-//! itself where it lives, through another server beside it, and through one started afterwards.
+//! `table.rs` lists the guarantees and `stage.rs` prepares directories. This module runs writers with journals and idempotency
+//! keys, fires the failpoint, then audits every write, acknowledged or not: through the same process if it survives, through a
+//! concurrent server, and through one started afterwards.
 
 mod flip;
 mod flush;
@@ -24,13 +24,13 @@ use flush::{FLUSHING, Flusher};
 use stage::{Before, NAMESPACE, Stage, Stages};
 use table::{CASES, Case, Ends, Unanswered};
 
-/// Cases at once: most wait for a disk or for a deadline.
+/// Concurrent cases; most wait for the disk or a deadline.
 const CASES_AT_ONCE: usize = 6;
 /// Writes of each writer.
 const WRITES: u64 = 60;
-/// Time for one request where the failpoint hangs.
+/// Request timeout for failpoints that hang.
 const DEADLINE: &str = "server.request_timeout_ms=2000";
-/// Time for the end of a process in which something hangs.
+/// Shutdown grace period for a process with a hung task.
 const GRACE: &str = "server.shutdown_grace_ms=500";
 
 #[test]
@@ -78,7 +78,7 @@ fn run(case: &Case, stages: &Stages) {
         case.left.check(&stage.data());
         return audit_after(case, &mut stage, None);
     }
-    // Others are not concerned: another namespace of this server, another server.
+    // Other namespaces and other servers are unaffected.
     if case.ends != Ends::UnknownForGood {
         let elsewhere = Client::new(&armed.url, "elsewhere");
         elsewhere.upsert(&[(1, 10)]);
@@ -90,7 +90,7 @@ fn run(case: &Case, stages: &Stages) {
     let applied = audit_and_count(&beside, &mut now, "beside it");
     case.unanswered.check(applied);
     for (journal, now) in stage.journals.iter_mut().zip(now) {
-        // What waits behind a hang is of unknown outcome until the process has ended: it may come late.
+        // A write queued behind a hang may be applied late, so its outcome is unknown until the process exits.
         if !case.hangs() || now.applied_unanswered > journal.applied_unanswered {
             *journal = now;
         }
@@ -125,7 +125,7 @@ fn start_armed(case: &Case, stage: &Stage) -> Server {
 
 fn write(server: &Server, journals: &mut [Journal], case: &Case) -> Vec<Ended> {
     let writers = case.writers();
-    // A flush is struck when it is; whoever is to notice must still be writing.
+    // A flush failpoint fires at an unpredictable time; writers must still be running to observe it.
     let outlasts = case.flushing && matches!(case.ends, Ends::Dies | Ends::Hangs);
     let writes = if outlasts { 50 * WRITES } else { WRITES };
     thread::scope(|scope| {
@@ -141,7 +141,7 @@ fn write(server: &Server, journals: &mut [Journal], case: &Case) -> Vec<Ended> {
     })
 }
 
-/// What the writers were told is what the table promises.
+/// Checks the writers' responses against the table.
 fn check_answers(case: &Case, ended: &[Ended], journals: &[Journal]) {
     let refused: u64 = journals.iter().map(|journal| journal.refused).sum();
     let order = case.order;
@@ -165,7 +165,7 @@ fn died(process: &mut Process) {
     assert_eq!(status.signal(), Some(SIGABRT), "{status}");
 }
 
-/// Audits through a process started now and one beside it, settles what is unknown, and audits again.
+/// Audits through a new process and a concurrent one, resolves unknown outcomes, and audits again.
 fn audit_after(case: &Case, stage: &mut Stage, beside: Option<Server>) {
     let settings = if case.flushing { &FLUSHING[..] } else { &[] };
     let restarted = Process::start_with(stage.path(), &[], settings).serving();
@@ -222,7 +222,7 @@ impl Unanswered {
     }
 }
 
-/// Where a drop is struck: once the log says so the namespace is gone, whatever becomes of its name's record.
+/// A drop takes effect once it is in the log, regardless of the name record.
 #[test]
 fn failpoint_at_the_record_of_a_drop_leaves_it_dropped() {
     let stages = Stages::set();

@@ -1,4 +1,4 @@
-//! Directories as they are before a strike, and what a strike leaves in them.
+//! Directory contents before and after a failpoint fires.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -17,10 +17,10 @@ const SEED: u64 = 20_260_102;
 const LONG_WRITES: u64 = 500;
 const SMALL_WRITES: u64 = 5;
 
-/// What there is before the armed server starts.
+/// The store's contents before the armed server starts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Before {
-    /// A store that has served, without a namespace.
+    /// An initialised store without a namespace.
     Nothing,
     /// A namespace of a few slots.
     Small,
@@ -28,7 +28,7 @@ pub(super) enum Before {
     Long,
 }
 
-/// A directory and what its writers were told.
+/// A directory and its writers' journals.
 #[derive(Debug)]
 pub(super) struct Stage {
     directory: TempDir,
@@ -78,7 +78,7 @@ impl Stage {
     }
 }
 
-/// Each kind, made once and copied for each case.
+/// A template of each kind, built once and copied for each case.
 #[derive(Debug)]
 pub(super) struct Stages {
     nothing: Stage,
@@ -130,11 +130,11 @@ fn copy_tree(from: &Path, to: &Path) {
     }
 }
 
-/// What the strike left behind: checked, and made worse where a machine's end would.
+/// The leftovers of a failpoint: checked, then degraded as a machine crash would.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Left {
     Whatever,
-    /// No second manifest; half of one is put there under an unfinished file's name.
+    /// No second manifest; half of one is planted as a temporary file.
     HalfManifest,
     /// Two manifests; `head` is the first.
     StaleHead,
@@ -142,7 +142,7 @@ pub(super) enum Left {
     StaleHint,
     /// A file without a name in the bucket.
     NamelessFile,
-    /// As above; the newest slot's entry was never synced, and is taken away.
+    /// As above, and the newest slot's unsynced directory entry is removed.
     WithoutNewestEntry,
 }
 
@@ -170,7 +170,7 @@ impl Left {
     }
 }
 
-/// `head` is the newest manifest but `behind`; the hint, never written with the second, is shorter.
+/// Checks that `head` lags the newest manifest by `behind`, and that the hint, not written with the second, is shorter.
 fn check_heads(data: &Path, behind: usize) {
     let manifests = named(data, "/manifest/");
     assert_eq!(manifests.len(), 2, "{manifests:?}");
@@ -188,7 +188,7 @@ pub(super) fn newest_slot(data: &Path) -> PathBuf {
     slots.pop().expect("a slot")
 }
 
-/// Files whose path in the bucket contains this, without unfinished ones, sorted.
+/// Sorted files whose path in the bucket contains `part`, excluding temporary files.
 pub(super) fn named(data: &Path, part: &str) -> Vec<PathBuf> {
     let mut found = files(data);
     found.retain(|path| path.to_string_lossy().contains(part) && !is_unfinished(path));

@@ -1,10 +1,10 @@
-//! The table: each point, each way it can strike, and what is promised then.
+//! The guarantees for each failpoint and action.
 
 use elacsym::runtime::failpoint::{Action, FailPoint};
 
 use super::stage::{Before, Left, WRITERS};
 
-/// One order, from where it is given, and the promised outcome.
+/// A failpoint setting, an initial state and the guaranteed outcome.
 #[derive(Debug)]
 pub(super) struct Case {
     pub(super) before: Before,
@@ -12,34 +12,34 @@ pub(super) struct Case {
     pub(super) ends: Ends,
     pub(super) unanswered: Unanswered,
     pub(super) left: Left,
-    /// Whether somebody asks for flushes again and again meanwhile.
+    /// Whether flushes are requested continuously during the case.
     pub(super) flushing: bool,
 }
 
-/// What the writers see.
+/// The outcome that writers observe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Ends {
-    /// The process dies; who waits gets no answer.
+    /// The process dies; pending requests get no response.
     Dies,
     /// Every write is acknowledged all the same.
     Unnoticed,
-    /// Some get 503 `unavailable`, and those are certainly not applied.
+    /// Affected writes get 503 `unavailable` and are definitely not applied.
     Refused,
-    /// Some get 503 `outcome_unknown`; the server goes on, and a repetition with the same key settles it.
+    /// Affected writes get 503 `outcome_unknown`; the server continues, and a retry with the same key resolves them.
     Unknown,
-    /// Some get 503 `outcome_unknown`, and this server cannot settle it; another one does.
+    /// Affected writes get 503 `outcome_unknown`; only another server can resolve them.
     UnknownForGood,
-    /// All get 503 `outcome_unknown` by their deadline; another server settles it.
+    /// All writes get 503 `outcome_unknown` by their deadline; another server resolves them.
     Hangs,
-    /// Nobody notices what hangs in the background, not even the end.
+    /// A background task hangs without affecting requests or shutdown.
     HangsBehind,
 }
 
-/// What becomes of writes without an answer. Each is wholly there or wholly absent in any case.
+/// The outcome of unanswered writes. Each is atomic in any case.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Unanswered {
     NoneApplied,
-    /// At least those of the commit that was struck; those that waited behind it are not.
+    /// At least the writes of the interrupted commit are applied; those queued behind it are not.
     SomeApplied,
     Any,
 }
@@ -71,7 +71,7 @@ impl Case {
         Self { left, ..self }
     }
 
-    /// The line a server prints when it is struck.
+    /// The line a server prints when the failpoint fires.
     pub(super) fn strike(&self) -> String {
         let (point, rest) = self.order.split_once('=').expect("an order");
         let (action, _) = rest.split_once('@').expect("an order");
@@ -82,16 +82,16 @@ impl Case {
         matches!(self.ends, Ends::Hangs | Ends::HangsBehind)
     }
 
-    /// Whether the struck server itself still serves the namespace.
+    /// Whether the affected server still serves the namespace.
     pub(super) fn goes_on(&self) -> bool {
         !matches!(self.ends, Ends::Hangs | Ends::UnknownForGood)
     }
 
     pub(super) fn writers(&self) -> usize {
         match (self.before, self.ends, self.unanswered) {
-            // A second creator would take the turn of one whose deadline has passed.
+            // A second creator would take over from one that timed out.
             (Before::Nothing, Ends::Hangs, _) => 1,
-            // Beside others, one whose write came just before may miss its answer too.
+            // With several writers, the response to the preceding write may be lost too.
             (_, Ends::Dies, Unanswered::NoneApplied) => 1,
             _ => WRITERS as usize,
         }
@@ -102,7 +102,7 @@ use Before::{Long, Nothing};
 use Ends::{Dies, Hangs, HangsBehind, Refused, Unknown, UnknownForGood, Unnoticed};
 use Unanswered::{Any, NoneApplied, SomeApplied};
 
-/// All of them.
+/// All cases.
 pub(super) const CASES: &[Case] = &[
     // W1: nothing was sent.
     case("w1=die-before@20", Dies, NoneApplied),
@@ -110,7 +110,7 @@ pub(super) const CASES: &[Case] = &[
     case("w1=error-before@20", Refused, NoneApplied),
     case("w1=hang-before@20", Hangs, NoneApplied),
     case("w1=hang-after@20", Hangs, NoneApplied),
-    // W2: the create was sent and its answer never came. Reading back decides, or a later life does.
+    // W2: the create was sent but got no response. Resolved by reading back, or after a restart.
     case("w2=die-before@20", Dies, NoneApplied),
     case("w2=die-after@20", Dies, SomeApplied),
     case("w2=error-before@20", Unnoticed, NoneApplied),
@@ -119,7 +119,7 @@ pub(super) const CASES: &[Case] = &[
     case("w2=error-after@20+", Unnoticed, NoneApplied),
     case("w2=hang-before@20", Hangs, NoneApplied),
     case("w2=hang-after@20", Hangs, SomeApplied),
-    // W3: the slot is there and nobody was told. An anchor that cannot be read leaves it unknown.
+    // W3: the slot exists but was not acknowledged. An unreadable anchor leaves the outcome unknown.
     case("w3=die-before@20", Dies, SomeApplied),
     case("w3=die-after@20", Dies, SomeApplied),
     case("w3=error-before@20", Unnoticed, NoneApplied),
@@ -127,21 +127,21 @@ pub(super) const CASES: &[Case] = &[
     case("w3=error-after@20", Unnoticed, NoneApplied),
     case("w3=hang-before@20", Hangs, SomeApplied),
     case("w3=hang-after@20", Hangs, SomeApplied),
-    // W4: the anchor does not hold. The log is opened again and asked for the batch.
+    // W4: the anchor check fails. The log is reopened and searched for the batch.
     case("w4=die-before@20", Dies, SomeApplied),
     case("w4=die-after@20", Dies, SomeApplied),
     case("w4=error-before@20", Unknown, SomeApplied),
     case("w4=error-after@20", Unnoticed, NoneApplied),
     case("w4=hang-before@20", Hangs, SomeApplied),
     case("w4=hang-after@20", Hangs, SomeApplied),
-    // W5: committed. Memory is made from the log, so that its loss changes nothing.
+    // W5: committed. In-memory state is derived from the log, so losing it changes nothing.
     case("w5=die-before@20", Dies, SomeApplied),
     case("w5=die-after@20", Dies, SomeApplied),
     case("w5=error-before@20", Unnoticed, NoneApplied),
     case("w5=error-after@20", Unnoticed, NoneApplied),
     case("w5=hang-before@20", Hangs, SomeApplied),
     case("w5=hang-after@20", Hangs, SomeApplied),
-    // C1: the second manifest of a log is not there, or half of it in a file of no name.
+    // C1: the log's second manifest is missing, or half written to a temporary file.
     case("c1=die-before@1", Dies, Any)
         .from(Long)
         .leaving(Left::HalfManifest),
@@ -160,7 +160,7 @@ pub(super) const CASES: &[Case] = &[
     case("c1=hang-after@1", HangsBehind, NoneApplied)
         .from(Long)
         .leaving(Left::StaleHead),
-    // C2: the manifest is there; its advisory copies are those of the first, or only one is.
+    // C2: the manifest exists; one or both of its advisory copies are stale.
     case("c2=die-before@1", Dies, Any)
         .from(Long)
         .leaving(Left::StaleHead),
@@ -179,7 +179,7 @@ pub(super) const CASES: &[Case] = &[
     case("c2=hang-after@1", HangsBehind, NoneApplied)
         .from(Long)
         .leaving(Left::StaleHint),
-    // F1: nobody else's claim, or one that nobody works under: the next flusher takes it back.
+    // F1: no claim, or an abandoned one, which the next flusher aborts.
     flushing("f1=die-before@2", Dies, Any),
     flushing("f1=die-after@2", Dies, Any),
     flushing("f1=error-before@2", Unnoticed, NoneApplied),
@@ -193,14 +193,14 @@ pub(super) const CASES: &[Case] = &[
     flushing("f2=error-after@2", Unnoticed, NoneApplied),
     flushing("f2=hang-before@2", HangsBehind, NoneApplied),
     flushing("f2=hang-after@2", HangsBehind, NoneApplied),
-    // F3: flushed, or not; no manifest says so.
+    // F3: the flush may have committed; no manifest records it.
     flushing("f3=die-before@2", Dies, Any),
     flushing("f3=die-after@2", Dies, Any),
     flushing("f3=error-before@2", Unnoticed, NoneApplied),
     flushing("f3=error-after@2", Unnoticed, NoneApplied),
     flushing("f3=hang-before@2", Hangs, NoneApplied),
     flushing("f3=hang-after@2", Hangs, NoneApplied),
-    // K1: nobody else's claim, or one that nobody works under: the next merge of its segments takes it back.
+    // K1: no claim, or an abandoned one, which the next merge of its segments aborts.
     flushing("k1=die-before@2", Dies, Any),
     flushing("k1=die-after@2", Dies, Any),
     flushing("k1=error-before@2", Unnoticed, NoneApplied),
@@ -214,42 +214,42 @@ pub(super) const CASES: &[Case] = &[
     flushing("k2=error-after@2", Unnoticed, NoneApplied),
     flushing("k2=hang-before@2", HangsBehind, NoneApplied),
     flushing("k2=hang-after@2", HangsBehind, NoneApplied),
-    // K3: merged, or not; no manifest says so.
+    // K3: the merge may have committed; no manifest records it.
     flushing("k3=die-before@2", Dies, Any),
     flushing("k3=die-after@2", Dies, Any),
     flushing("k3=error-before@2", Unnoticed, NoneApplied),
     flushing("k3=error-after@2", Unnoticed, NoneApplied),
     flushing("k3=hang-before@2", Hangs, NoneApplied),
     flushing("k3=hang-after@2", Hangs, NoneApplied),
-    // G1: what nothing refers to, there or gone.
+    // G1: unreferenced objects may or may not be deleted.
     flushing("g1=die-before@2", Dies, Any),
     flushing("g1=die-after@2", Dies, Any),
     flushing("g1=error-before@2", Unnoticed, NoneApplied),
     flushing("g1=error-after@2", Unnoticed, NoneApplied),
     flushing("g1=hang-before@2", HangsBehind, NoneApplied),
     flushing("g1=hang-after@2", HangsBehind, NoneApplied),
-    // T1: nothing is deleted but after it.
+    // T1: deletions start only after this point.
     flushing("t1=die-before@1", Dies, Any).from(Long),
     flushing("t1=die-after@1", Dies, Any).from(Long),
     flushing("t1=error-before@1", Unnoticed, NoneApplied).from(Long),
     flushing("t1=error-after@1", Unnoticed, NoneApplied).from(Long),
     flushing("t1=hang-before@1", Hangs, NoneApplied).from(Long),
     flushing("t1=hang-after@1", Hangs, NoneApplied).from(Long),
-    // T2: a block without its head; the next cleaning goes on.
+    // T2: a block without its head; the next cleanup resumes.
     flushing("t2=die-before@1", Dies, Any).from(Long),
     flushing("t2=die-after@1", Dies, Any).from(Long),
     flushing("t2=error-before@1", Unnoticed, NoneApplied).from(Long),
     flushing("t2=error-after@1", Unnoticed, NoneApplied).from(Long),
     flushing("t2=hang-before@1", HangsBehind, NoneApplied).from(Long),
     flushing("t2=hang-after@1", HangsBehind, NoneApplied).from(Long),
-    // N1: a log without a name is nothing; a name's record made twice is the same record.
+    // N1: an unnamed log has no effect; creating a name record is idempotent.
     case("n1=die-before@1", Dies, NoneApplied).from(Nothing),
     case("n1=die-after@1", Dies, NoneApplied).from(Nothing),
     case("n1=error-before@1", Refused, NoneApplied).from(Nothing),
     case("n1=error-after@1", Unnoticed, NoneApplied).from(Nothing),
     case("n1=hang-before@1", Hangs, NoneApplied).from(Nothing),
     case("n1=hang-after@1", Hangs, NoneApplied).from(Nothing),
-    // L1: a local directory. A file without a name, a name that a power loss may take.
+    // L1: a local directory. A file not yet linked, or a link that a power loss may undo.
     case("l1=die-before@20", Dies, NoneApplied).leaving(Left::NamelessFile),
     case("l1=die-after@20", Dies, SomeApplied).leaving(Left::NamelessFile),
     case("l1=die-after@20", Dies, NoneApplied).leaving(Left::WithoutNewestEntry),
@@ -261,7 +261,7 @@ pub(super) const CASES: &[Case] = &[
     case("l1=hang-after@20", Hangs, SomeApplied),
 ];
 
-/// What means nothing, and why.
+/// Combinations that do not apply, with the reason.
 const MEANINGLESS: &[(FailPoint, Action, &str)] = &[
     (
         FailPoint::W1,
@@ -276,7 +276,7 @@ const MEANINGLESS: &[(FailPoint, Action, &str)] = &[
     (FailPoint::M1, Action::HangAfter, NO_WRITE),
 ];
 
-/// Why writers are not asked: what its errors come to is in `flip.rs`.
+/// The reason for having no writer cases; `flip.rs` covers this failpoint's errors.
 const NO_WRITE: &str = "a read of blocks changes nothing, wherever it ends";
 
 #[test]

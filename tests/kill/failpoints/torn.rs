@@ -1,4 +1,4 @@
-//! A local disk that lost power, or lies: bytes of a slot that are not those that were written.
+//! Torn or corrupt slots on a local disk that lost power or is faulty.
 
 use std::fs;
 
@@ -8,7 +8,7 @@ use crate::journal::Journal;
 use crate::kills::audit;
 use crate::server::Server;
 
-/// How a slot's bytes are damaged.
+/// Corrupts a slot's bytes.
 type Damage = fn(&[u8]) -> Vec<u8>;
 
 const DAMAGES: &[(&str, Damage)] = &[
@@ -64,7 +64,7 @@ fn torn_slot_is_named_and_never_skipped() {
             let elsewhere = Client::new(&server.url, "elsewhere");
             elsewhere.upsert(&[(1, 10)]);
             assert_eq!(elsewhere.read(&[1]), Some(Values::from([(1, 10)])));
-            // The same process goes on once the bytes are right again.
+            // The same process recovers once the bytes are restored.
             fs::write(&place, &whole).expect("a slot");
             audit(&client, &mut stage.journals, what);
         }

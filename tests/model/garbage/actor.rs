@@ -1,4 +1,4 @@
-//! An actor: a script of operations, the state it knows, and how far it has come in the present operation.
+//! An actor: a script of operations, its known state, and its progress in the current operation.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,44 +9,44 @@ use elacsym::types::WalSeq;
 use super::files::{Gone, Key, Row};
 use super::world::Held;
 
-/// One thing an actor does.
+/// An operation in an actor's script.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Op {
     /// Writes and deletes documents.
     Write { puts: u8, deletes: u8 },
     /// Flushes the tail.
     Flush,
-    /// Merges what `lsm::pick` says.
+    /// Merges the segments that `lsm::pick` selects.
     Merge,
-    /// Builds the index of the first segment anew.
+    /// Rebuilds the index of the first segment.
     Build,
     /// Writes the manifest of the state it knows.
     Manifest,
-    /// Ends the oldest active claim, whatever its worker is doing.
+    /// Aborts the oldest active claim, regardless of its worker's progress.
     Abort,
-    /// Pins the state it knows: its manifest first.
+    /// Writes the manifest of the known state, then pins it.
     Pin,
     /// Pins the oldest state that is retained.
     PinRetained,
-    /// Pins the state of the oldest manifest there is, which may be given up before the pin is in the log.
+    /// Pins the state of the oldest manifest, which may be released before the pin commits.
     PinOldest,
-    /// Lets the oldest pin go.
+    /// Releases the oldest pin.
     Unpin,
     /// Collects garbage.
     Collect,
 }
 
-/// A segment that a merge takes.
+/// An input segment of a merge.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Input {
     pub segment: SegmentId,
-    /// The generation of its deletions that is known, and these.
+    /// The known generation of the segment's deletions, and the deleted rows.
     pub generation: u32,
     pub gone: Gone,
     pub rows: Arc<[Row]>,
 }
 
-/// How far an operation has come. Its size does not matter: worlds are few in memory beside their fingerprints.
+/// The progress of an operation. Size is irrelevant: the checker keeps mostly fingerprints, few worlds.
 #[allow(clippy::large_enum_variant)]
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Work {
@@ -54,7 +54,7 @@ pub enum Work {
     Idle,
     /// Claimed, nothing uploaded.
     Claimed(WalSeq),
-    /// The rows of a flush are uploaded, its deletions not.
+    /// A flush has uploaded its rows, but not its deletions.
     Rows {
         claim: WalSeq,
         base: WalSeq,
@@ -62,7 +62,7 @@ pub enum Work {
         segments: Vec<Segment>,
         attempt: u32,
     },
-    /// All of a flush is uploaded.
+    /// A flush is fully uploaded.
     Flush {
         claim: WalSeq,
         base: WalSeq,
@@ -71,14 +71,14 @@ pub enum Work {
         deletions: Vec<DeletionUpdate>,
         attempt: u32,
     },
-    /// The output of a merge is uploaded, what died meanwhile not.
+    /// A merge has uploaded its output, but not the concurrent deletions.
     Merged {
         claim: WalSeq,
         inputs: Vec<Input>,
         output: Arc<[Row]>,
         attempt: u32,
     },
-    /// All of a merge is uploaded.
+    /// A merge is fully uploaded.
     Compact {
         claim: WalSeq,
         inputs: Vec<Input>,
@@ -90,9 +90,9 @@ pub enum Work {
     Built(WalSeq, SegmentId),
     /// The manifest of the state of this sequence is written.
     Pinning(WalSeq),
-    /// Has read the newest state to collect by.
+    /// The collector has read the newest state.
     Fresh(Held),
-    /// Knows which objects may go, by this state.
+    /// Has determined the deletion candidates for this state.
     Candidates { of: Held, keys: BTreeSet<Key> },
     /// Has written the manifest of that state.
     Written { of: Held, keys: BTreeSet<Key> },
@@ -101,12 +101,12 @@ pub enum Work {
         keys: BTreeSet<Key>,
         listed: Vec<u64>,
     },
-    /// Has appended a truncation where one was due; these manifests go.
+    /// Has appended a truncation if one was due; is deleting these manifests.
     Dropping {
         keys: BTreeSet<Key>,
         manifests: Vec<u64>,
     },
-    /// These objects go.
+    /// Is deleting these objects.
     Deleting(Vec<Key>),
 }
 
@@ -133,7 +133,7 @@ impl Actor {
         self.script.get(self.at).copied()
     }
 
-    /// Ends the present operation.
+    /// Ends the current operation.
     pub fn finish(&mut self) {
         self.at += 1;
         self.work = Work::Idle;

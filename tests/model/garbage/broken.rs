@@ -36,7 +36,7 @@ pub fn apply(
         (Some(Mutation::InputClaimedTwice), Entry::Claim { inputs, .. })
             if inputs.iter().any(|id| state.is_merging(*id)) =>
         {
-            // Of a kind that has no rules about inputs: the real ones hold that each is in one merge.
+            // Use a kind with no rules about inputs: the real rules allow each segment in only one merge.
             pass(state, header)?;
             state.claims.insert(header.seq, ClaimKind::Write);
             Ok(Applied::Effective)
@@ -68,7 +68,7 @@ pub fn apply(
     }
 }
 
-/// Takes a slot without any effect.
+/// Consumes a slot with no effect.
 fn pass(state: &mut State, header: &SlotHeader) -> Result<Applied> {
     let nobody = Entry::Unpin {
         id: Id16(u128::MAX),
@@ -76,7 +76,7 @@ fn pass(state: &mut State, header: &SlotHeader) -> Result<Applied> {
     state.apply(header, &nobody)
 }
 
-/// Applies a commit as if its claim still stood, where nothing else is in its way.
+/// Applies an otherwise valid commit as if its claim were still active.
 fn revive(
     state: &mut State,
     header: &SlotHeader,
@@ -102,7 +102,7 @@ fn revive(
     }
 }
 
-/// Puts outputs in the place of inputs, whatever became of these.
+/// Replaces inputs with outputs, regardless of the inputs' state.
 fn force(state: &mut State, claim: WalSeq, inputs: &[MergeInput], outputs: &[Segment]) {
     let taken = |id: SegmentId| inputs.iter().any(|input| input.segment == id);
     state.segments.retain(|segment| !taken(segment.id));
@@ -110,7 +110,7 @@ fn force(state: &mut State, claim: WalSeq, inputs: &[MergeInput], outputs: &[Seg
     state.segments.sort_unstable_by_key(|segment| segment.id);
     state.claims.remove(&claim);
     state.merging.remove(&claim);
-    // The other claim for the same inputs goes on, by a kind that has no rules about them.
+    // The other claim on these inputs stays active, as a kind with no rules about them.
     let others = state.merging.iter();
     let others = others.filter(|(_, ids)| ids.iter().any(|id| taken(*id)));
     let others: Vec<WalSeq> = others.map(|(other, _)| *other).collect();

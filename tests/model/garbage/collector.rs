@@ -1,4 +1,4 @@
-//! What a collector does, step by step: it may act on a state that is long past, and others may collect beside it.
+//! Garbage collector steps. A collector may act on a very stale state, concurrently with other collectors.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,7 @@ impl System {
     pub fn collect(&self, world: &mut World, actor: &mut Actor, late: bool) {
         match actor.work.clone() {
             Work::Candidates { of, keys } => {
-                // A manifest of a state that knows less, and that somebody is about to write, is then a belated one.
+                // This makes any pending manifest of an older state belated.
                 if !self.is(Mutation::ManifestWhereNamed) || is_named(world, &keys) {
                     world.put_manifest(&of);
                 }
@@ -58,8 +58,8 @@ impl System {
         }
     }
 
-    /// Objects that no commit may ever name again, by the state that the collector knows. The list comes after the
-    /// state, and may show what that does not know.
+    /// Objects that no commit can reference again, according to the collector's state. The listing is taken later and may
+    /// include objects unknown to that state.
     fn candidates(&self, world: &World, of: &State) -> BTreeSet<Key> {
         let named: BTreeSet<Key> = references(of).collect();
         let may_go = |key: &Key| {
@@ -70,7 +70,7 @@ impl System {
         world.objects.keys().copied().filter(may_go).collect()
     }
 
-    /// Appends a truncation where blocks or manifests may go; gives the manifests that go.
+    /// Appends a truncation if blocks or manifests can be released; returns the manifests to delete.
     fn truncate(
         &self,
         world: &mut World,
@@ -84,7 +84,7 @@ impl System {
         let (kept, before) = listed.split_at(listed.len().min(self.scenario.history));
         let protected = kept.iter().filter_map(|seq| world.manifests.get(seq));
         let protected: Vec<State> = protected.map(|manifest| manifest.copy()).collect();
-        // The node may have read on since it listed them.
+        // The node may have advanced since the listing.
         world.catch_up(actor, self.mutation);
         let state = &actor.state;
         let floor = truncate::floor_below(&protected, state, 0);
@@ -116,7 +116,7 @@ impl System {
         listed.iter().copied().filter(goes).collect()
     }
 
-    /// Those of some objects that no manifest names.
+    /// The subset of `keys` that no manifest references.
     fn unnamed(&self, world: &World, actor: &Actor, mut keys: BTreeSet<Key>) -> Vec<Key> {
         let state = &actor.state;
         let newest = world.manifests.keys().next_back();
@@ -144,7 +144,7 @@ impl System {
     }
 }
 
-/// Whether one of the newest two manifests names an object that may go.
+/// Whether either of the two newest manifests references a candidate.
 fn is_named(world: &World, keys: &BTreeSet<Key>) -> bool {
     let mut newest = world.manifests.values().rev().take(2);
     newest.any(|manifest| references(manifest).any(|key| keys.contains(&key)))

@@ -1,4 +1,4 @@
-//! What lies in the modelled store: files of rows, indexes and bitmaps, each under the claim that authorised it.
+//! Objects in the modelled store: row files, indexes and bitmaps, each under the claim that authorised it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ pub type Row = (u8, u8);
 /// Row numbers of a segment, one bit each.
 pub type Gone = u16;
 
-/// What an object is.
+/// The kind of an object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum File {
     /// The rows of a segment, with its first index.
@@ -31,7 +31,7 @@ pub struct Key {
     pub n: u32,
 }
 
-/// What an object holds.
+/// The contents of an object.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Content {
     Rows(Arc<[Row]>),
@@ -51,7 +51,7 @@ impl Key {
         format!("x/{}/{file}/{}", self.claim, self.n)
     }
 
-    /// The key of a path that `path` made.
+    /// The inverse of `path`.
     fn of(path: &str) -> Option<Self> {
         let mut parts = path.strip_prefix("x/")?.split('/');
         let claim = parts.next()?.parse().ok()?;
@@ -66,7 +66,7 @@ impl Key {
 }
 
 impl Content {
-    /// Two contents have one hash only if they are the same.
+    /// A collision-free hash.
     fn hash(&self) -> u128 {
         match self {
             Self::Rows(rows) => rows.iter().fold(1, |all, (id, seq)| {
@@ -78,7 +78,7 @@ impl Content {
     }
 }
 
-/// How an entry names an object.
+/// The reference to an object, as stored in an entry.
 pub fn reference(key: Key, content: &Content) -> ObjectRef {
     ObjectRef {
         path: key.path(),
@@ -87,7 +87,7 @@ pub fn reference(key: Key, content: &Content) -> ObjectRef {
     }
 }
 
-/// The object that a reference names, where it is there as it was.
+/// Resolves a reference; fails if the object is missing or changed.
 pub fn read<'a>(objects: &'a Objects, named: &ObjectRef) -> Result<&'a Content, &'static str> {
     let key = Key::of(&named.path).ok_or("an object has a strange name")?;
     let found = objects
@@ -99,7 +99,7 @@ pub fn read<'a>(objects: &'a Objects, named: &ObjectRef) -> Result<&'a Content, 
     }
 }
 
-/// Every object that a segment names.
+/// Every object that a segment references.
 pub fn named_by(segment: &Segment) -> impl Iterator<Item = Key> + use<> {
     let stored = match &segment.deletions.bitmap {
         BitmapPlace::Stored(object) => Key::of(&object.path),
@@ -109,7 +109,7 @@ pub fn named_by(segment: &Segment) -> impl Iterator<Item = Key> + use<> {
     files.into_iter().flatten().chain(stored)
 }
 
-/// The rows of a segment and which of them are gone.
+/// The rows of a segment and its deletion mask.
 pub fn rows_of(objects: &Objects, segment: &Segment) -> Result<(Arc<[Row]>, Gone), &'static str> {
     read(objects, &segment.index)?;
     let Content::Rows(rows) = read(objects, &segment.parquet)? else {

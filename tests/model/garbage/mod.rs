@@ -1,9 +1,9 @@
-//! The third configuration: two compactors, a flusher, a builder of indexes, a pinner and collectors of garbage.
+//! The third configuration: two compactors, a flusher, an index builder, a pinner and garbage collectors.
 //!
-//! How slots are won is the matter of the other configurations: here an append is one step, and what counts is when it
-//! comes. Every entry goes through `State::apply`, in the truth and again in each node that catches up. Read `world.rs`
-//! first (the store, the truth and what must hold), then `actor.rs`, `worker.rs`, `collector.rs` and `scenario.rs`;
-//! `broken.rs` holds the mutations of the state machine, which the real one never sees.
+//! Other configurations cover slot races: here an append is atomic and only its timing matters. Every entry goes through
+//! `State::apply`, in the ground truth and again in each node that catches up. Read `world.rs` first (store, ground truth and
+//! invariants), then `actor.rs`, `worker.rs`, `collector.rs` and `scenario.rs`; `broken.rs` holds the test-only mutations of
+//! the state machine.
 
 mod actor;
 mod broken;

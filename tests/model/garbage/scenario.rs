@@ -1,4 +1,4 @@
-//! Where the third configuration begins, and what is broken on purpose.
+//! Initial worlds of the third configuration, and its mutations.
 
 use elacsym::lsm::{Entry, Rotation, State};
 
@@ -6,19 +6,19 @@ use super::actor::{Actor, Op};
 use super::system::{System, write};
 use super::world::{Faults, World};
 
-/// A beginning.
+/// An initial configuration.
 #[derive(Debug, Clone, Copy)]
 pub struct Scenario {
     pub name: &'static str,
     pub build: fn() -> World,
     pub faults: Faults,
-    /// Manifests that stay for the history, the newest two among them.
+    /// Manifests retained as history, including the two newest.
     pub history: usize,
 }
 
 macro_rules! mutations {
     ($($name:ident => $scenario:ident),* $(,)?) => {
-        /// A rule that is broken; each must be caught.
+        /// A deliberately broken rule; each must be caught.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
         pub enum Mutation { $($name),* }
 
@@ -129,7 +129,7 @@ const FLUSHES: Scenario = Scenario {
     ..MERGES
 };
 
-/// Every scenario, to be explored unbroken.
+/// Every scenario, to be explored without mutations.
 pub const SCENARIOS: &[Scenario] = &[
     MERGES, ZOMBIES, PINS, PAST, BUILDS, COLLECTORS, WRITES, UNPINNED, CRASHES, FLUSHES,
 ];
@@ -153,7 +153,7 @@ fn two_segments() -> World {
     world
 }
 
-/// Does something at once, alone.
+/// Runs a script to completion, without interleaving.
 fn run(world: &mut World, script: &[Op]) {
     let system = System {
         scenario: MERGES,
@@ -171,7 +171,7 @@ fn add(world: &mut World, script: &[Op]) {
     world.actors.push(actor);
 }
 
-/// The tail puts a document of one segment again and deletes one of the other.
+/// The tail overwrites a document of one segment and deletes one of the other.
 fn merges() -> World {
     let mut world = two_segments();
     write(&mut world, 0b0001, 0b0100);
@@ -228,7 +228,7 @@ fn collectors() -> World {
     world
 }
 
-/// Writes that come while a flush is under way stay in the tail, those that touch what is being merged too.
+/// Writes during a flush stay in the tail, including those that touch segments being merged.
 fn writes() -> World {
     let mut world = two_segments();
     let put = Op::Write {

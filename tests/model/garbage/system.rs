@@ -1,4 +1,4 @@
-//! Which steps there are, and what each does to the world.
+//! Actions of the model, and their effect on the world.
 
 use elacsym::lsm::entry::Id16;
 use elacsym::lsm::{Applied, Entry};
@@ -13,18 +13,18 @@ use super::world::{Flight, World, Write};
 /// A step of the world.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Action {
-    /// An actor goes on.
+    /// An actor takes a step.
     Step(usize),
     /// An actor sends a request that executes late; one that uploads or commits dies.
     Late(usize),
-    /// An actor dies, and begins its operation again.
+    /// An actor crashes and restarts its operation.
     Crash(usize),
     /// A request executes.
     Land(usize),
 }
 
 impl Action {
-    /// What it does to a world, for people.
+    /// Describes the action for a counterexample trace.
     pub fn tell(&self, world: &World) -> String {
         let log = format!(
             "log {}, manifests {:?}, retained {:?}",
@@ -195,7 +195,7 @@ impl System {
         actor.work = Work::Pinning(state.seq);
     }
 
-    /// Appends a commit or a claim; `None` where its actor dies of it, and it may execute later.
+    /// Appends a commit or claim; `None` if the actor crashes, leaving the request in flight.
     pub fn commit(
         &self,
         world: &mut World,
@@ -241,7 +241,7 @@ impl System {
         }
     }
 
-    /// Once everybody else is done, claims that nobody works at are given up, and two collections leave no garbage.
+    /// Checks that, once all actors finish and abandoned claims are aborted, two collections leave no garbage.
     fn check_garbage_goes(&self, world: &mut World) {
         let mut after = world.clone();
         let claims: Vec<_> = after.newest.claims.keys().copied().collect();

@@ -1,5 +1,5 @@
-//! What flushers, compactors and builders do under their claims, as `namespace::flush`, `namespace::compact` and
-//! `namespace::index_build` do it. None of them looks whether its claim still stands before it commits: the worst there is.
+//! Flusher, compactor and index builder steps, mirroring `namespace::flush`, `namespace::compact` and `namespace::index_build`.
+//! As the worst case, none checks that its claim is still active before committing.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -29,9 +29,9 @@ const POLICY: Policy = Policy {
     dead_rows: 1,
 };
 
-/// How often a commit is made again.
+/// Retry limit for a commit.
 const TRIES_MAX: u32 = 3;
-/// More bitmaps than one try of a commit uploads.
+/// Exceeds the number of bitmaps that one commit attempt uploads.
 const NAMES_OF_ATTEMPT: u32 = 8;
 
 impl System {
@@ -47,7 +47,7 @@ impl System {
             } => {
                 let placed = self.place_deletions(world, actor, (claim, base, up_to), attempt);
                 let Some(deletions) = placed else {
-                    // What it knows is gone: somebody else came first, or gave it up.
+                    // The known objects are gone: another actor committed first or aborted the claim.
                     return self.restart(world, actor, claim);
                 };
                 actor.work = Work::Flush {
@@ -129,7 +129,7 @@ impl System {
         }
     }
 
-    /// Uploads the rows of the tail; those that it deletes or puts again are left out.
+    /// Uploads the rows of the tail, except those deleted or overwritten within it.
     fn upload_rows(&self, world: &mut World, actor: &mut Actor, claim: WalSeq, dies: bool) {
         let (base, up_to) = (actor.state.flushed_seq, actor.state.seq);
         let tail = world.documents(base.0, up_to.0).into_iter();
@@ -160,7 +160,7 @@ impl System {
         attempt: u32,
     ) -> Option<Vec<DeletionUpdate>> {
         let touched = world.documents(base.0, up_to.0);
-        // All is read before the first of them is uploaded.
+        // Read everything before the first upload.
         let mut changed = Vec::new();
         for segment in &actor.state.segments {
             let (rows, gone) = rows_of(&world.objects, segment).ok()?;
@@ -169,7 +169,7 @@ impl System {
                 changed.push((segment.id, segment.deletions.generation, now));
             }
         }
-        // Two of one attempt differ by their segment.
+        // Within an attempt, each segment gets its own number.
         let numbered = (attempt * NAMES_OF_ATTEMPT..).zip(changed);
         let update = |(n, (segment, base, now)): (u32, (SegmentId, u32, Gone))| DeletionUpdate {
             segment,
@@ -193,7 +193,7 @@ impl System {
             n,
         };
         let content = Content::Gone(gone);
-        // An object that is there already is a fault that the node tells of; the mutation takes it for its own.
+        // The node reports an existing object as an error; the mutation adopts it instead.
         if !world.put(key, content.clone()) && !self.is(Mutation::DeletionsRewritten) {
             world.fail("S12 a name is written with two contents");
         }
@@ -272,7 +272,7 @@ impl System {
     /// Reads the inputs of a claim and uploads their live rows.
     fn upload_output(&self, world: &mut World, actor: &mut Actor, claim: WalSeq, dies: bool) {
         let taken = actor.state.merging.get(&claim).cloned();
-        // A mutation's claim says nothing of its inputs: they are all there are.
+        // A mutated claim lists no inputs, so use all segments.
         let all = || actor.state.segments.iter().map(|segment| segment.id);
         let taken = taken.unwrap_or_else(|| all().collect());
         let mut inputs = Vec::with_capacity(taken.len());
@@ -310,13 +310,13 @@ impl System {
         };
     }
 
-    /// Brings what is known of the inputs' deletions up to the state that the actor knows.
+    /// Updates the inputs' deletions to the actor's known state.
     fn learn_deaths(&self, world: &World, actor: &Actor, inputs: &mut [Input]) -> Option<()> {
         for input in inputs {
             let known = actor.state.segment(input.segment)?;
             let generation = known.deletions.generation;
             if input.generation != generation {
-                // A bitmap that says less than was known would bring rows back.
+                // A bitmap that lacks known deletions would resurrect rows.
                 let (_, gone) = rows_of(&world.objects, known).ok()?;
                 (input.generation, input.gone) = (generation, gone);
             }
@@ -380,7 +380,7 @@ impl System {
         }
     }
 
-    /// Uploads an object; `false` where the worker dies of it, and the upload may execute later.
+    /// Uploads an object; `false` if the worker crashes, leaving the upload in flight.
     fn put(
         &self,
         world: &mut World,
@@ -399,7 +399,7 @@ impl System {
         true
     }
 
-    /// After an object that it knew is gone: an operation whose claim stands goes on with what it learns.
+    /// Handles a missing object: if the claim is still active, the operation continues from the newer state.
     fn restart(&self, world: &mut World, actor: &mut Actor, claim: WalSeq) {
         let knew = actor.state.clone();
         world.catch_up(actor, self.mutation);
@@ -409,7 +409,7 @@ impl System {
     }
 }
 
-/// Whether the tail says nothing of any document.
+/// Whether the tail touches no document.
 fn is_flushed(world: &World, state: &State) -> bool {
     world.documents(state.flushed_seq.0, state.seq.0).is_empty()
 }
@@ -422,7 +422,7 @@ fn index_key(claim: WalSeq) -> Key {
     }
 }
 
-/// The bits of the rows that something holds of.
+/// The mask of rows that satisfy `holds`.
 fn bits(rows: &[Row], holds: impl Fn(Row) -> bool) -> Gone {
     let rows = rows.iter().enumerate().filter(|(_, row)| holds(**row));
     rows.fold(0, |all, (at, _)| all | (1 << at))

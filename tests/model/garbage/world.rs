@@ -1,4 +1,4 @@
-//! The store and the truth beside it, and what must hold of them.
+//! The store, the ground truth and their invariants.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -58,7 +58,7 @@ impl PartialEq for Held {
 
 impl Eq for Held {}
 
-/// The log. What it said before the newest state matters to nobody who has not kept that.
+/// The log. Entries before the newest state matter only to actors that hold an older one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Log(Vec<(SlotHeader, Entry)>);
 
@@ -68,7 +68,7 @@ impl Hash for Log {
     }
 }
 
-/// Whatever may still go wrong.
+/// The remaining fault budget.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct Faults {
     /// Uploads whose worker dies, and that execute late, or never.
@@ -79,15 +79,15 @@ pub struct Faults {
     pub slots: u8,
     /// Deletes that execute late.
     pub deletes: u8,
-    /// Actors that die between two steps, and begin again.
+    /// Actors that crash between two steps and restart.
     pub crashes: u8,
 }
 
-/// A request that is on its way.
+/// An in-flight request.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Flight {
     Put(Key, Content),
-    /// For the slot of this sequence alone.
+    /// Valid only for the slot with this sequence.
     Create(u64, Entry),
     DeleteObject(Key),
     DeleteManifest(u64),
@@ -101,7 +101,7 @@ pub struct Write {
     pub deletes: u8,
 }
 
-/// Everything.
+/// The complete model state.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct World {
     pub objects: Objects,
@@ -114,8 +114,8 @@ pub struct World {
     pub faults: Faults,
     /// Claims that ended, committed or aborted.
     pub ended: BTreeSet<u64>,
-    /// Manifests that were written when a newer one was there already. Objects that they name may be gone by then: no
-    /// roots, and no truncation may ever retain one once it has spoken of a newer one.
+    /// Manifests written after a newer one. Their objects may already be deleted, so they are not roots, and truncation must
+    /// never retain one after naming a newer one.
     pub belated: BTreeSet<u64>,
     pub violation: Option<&'static str>,
 }
@@ -164,7 +164,7 @@ impl World {
         applied
     }
 
-    /// Appends an entry that an actor made, which then knows what came of it.
+    /// Appends an actor's entry; the actor learns the outcome.
     pub fn append_for(
         &mut self,
         actor: &mut Actor,
@@ -189,7 +189,7 @@ impl World {
         }
     }
 
-    /// Applies to what an actor knows all that the log says since.
+    /// Advances an actor's state to the end of the log.
     pub fn catch_up(&mut self, actor: &mut Actor, mutation: Option<Mutation>) {
         if actor.state == self.newest {
             return;
@@ -209,7 +209,7 @@ impl World {
         actor.state = self.newest.clone();
     }
 
-    /// Puts an object if it is absent; says whether it is there now as it should be.
+    /// Puts an object if absent; returns whether the stored content matches.
     pub fn put(&mut self, key: Key, content: Content) -> bool {
         *self.objects.entry(key).or_insert_with(|| content.clone()) == content
     }
@@ -228,7 +228,7 @@ impl World {
         self.manifests.insert(seq, state.clone());
     }
 
-    /// What the log says that documents are, up to a sequence: the last write of each.
+    /// The last write of each document in the log, up to a sequence.
     pub fn documents(&self, from: u64, up_to: u64) -> BTreeMap<u8, Option<u8>> {
         let mut documents = BTreeMap::new();
         let range = |write: &&Write| write.seq > from && write.seq <= up_to;
@@ -245,7 +245,7 @@ impl World {
         documents
     }
 
-    /// Whether a state's objects are there and hold what the log says up to its `flushed_seq`: no more, no less.
+    /// Checks that a state's objects exist and hold exactly the log's documents up to its `flushed_seq`.
     fn holds(&self, state: &State) -> Result<(), &'static str> {
         let mut found: Vec<Row> = Vec::new();
         for segment in &state.segments {
@@ -287,7 +287,7 @@ impl World {
         }
     }
 
-    /// Whether there is an object that neither the newest state nor a manifest names, or a manifest that nothing keeps.
+    /// Whether any object is unreferenced by the newest state and the manifests, or any manifest is unretained.
     pub fn has_garbage(&self) -> bool {
         let states = self.manifests.values().chain([&self.newest]);
         let named: BTreeSet<Key> = states.flat_map(|state| references(state)).collect();
@@ -300,7 +300,7 @@ impl World {
     }
 }
 
-/// Every object that a state names.
+/// Every object that a state references.
 pub fn references(state: &State) -> impl Iterator<Item = Key> {
     state.segments.iter().flat_map(|segment| named_by(segment))
 }

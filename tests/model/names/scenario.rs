@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::server::{Handle, Op, Server};
 use super::world::{Faults, World};
 
-/// A beginning.
+/// An initial configuration.
 #[derive(Debug, Clone, Copy)]
 pub struct Scenario {
     pub name: &'static str,
@@ -13,18 +13,18 @@ pub struct Scenario {
     pub faults: Faults,
 }
 
-/// A rule that is broken; each must be caught.
+/// A deliberately broken rule; each must be caught.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Mutation {
-    /// A deletion asks which record frees the name after its log has ended.
+    /// A deletion picks the record that frees the name only after its log has ended.
     RecordAskedLate,
-    /// An undelete revives the log before the name means it.
+    /// An undelete revives the log before the name points to it.
     LogRevivedFirst,
-    /// A log is revived by a record under which it has lived before.
+    /// A log is revived by a record that it has already used.
     RevivedTwice,
     /// The grace counts from any deletion.
     OldMarksCount,
-    /// A log is reaped although it has gone on since the name was asked.
+    /// A log is reaped although it has advanced since the name was resolved.
     ReapWhateverCame,
 }
 

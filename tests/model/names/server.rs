@@ -1,5 +1,5 @@
-//! A server: a script of requests from clients, the namespace it has open, and how far it has come. One request to the
-//! store is one step, and between any two it may stand still.
+//! A server: a script of client requests, its open namespace, and its progress. Each store request is one step, and the server
+//! may stall between any two.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use elacsym::lsm::{Entry, State};
 use super::scenario::Mutation;
 use super::world::{GRACE, PURGED_MAX, Says, World};
 
-/// A request of a client, or what a server does by itself.
+/// A client request or a background operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Op {
     Write,
@@ -20,7 +20,7 @@ pub enum Op {
         purge: bool,
     },
     Undelete,
-    /// Looks at the oldest mark whose grace is over.
+    /// Processes the oldest mark whose grace period has expired.
     Reap,
 }
 
@@ -36,13 +36,13 @@ pub struct Handle {
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Phase {
     Ready,
-    /// Knows the newest record, which means a namespace.
+    /// Has read the newest record, which points to a namespace.
     Named {
         ns: usize,
         record: u64,
         restores: bool,
     },
-    /// A log has ended: its mark, then this record of the name.
+    /// The log has ended; its mark and then this name record remain to be written.
     Freeing {
         ns: usize,
         next: u64,
@@ -50,7 +50,7 @@ pub enum Phase {
         marked: bool,
         ends: bool,
     },
-    /// A record gives the name back: the log is to live again.
+    /// A record has restored the name; the log remains to be revived.
     Reviving {
         ns: usize,
         record: u64,
@@ -82,7 +82,7 @@ pub enum Phase {
         ns: usize,
         state: Arc<State>,
     },
-    /// Has deleted the mark of a log that lives.
+    /// Has deleted the mark of a live log.
     Unmarked {
         ns: usize,
         since: u8,
@@ -359,7 +359,7 @@ impl Server {
         }
     }
 
-    /// Decides what a mark means, by a state that was read and the name as it is.
+    /// Decides how to handle a mark, from the state read earlier and the current name record.
     fn judge(
         &mut self,
         world: &mut World,
@@ -391,26 +391,26 @@ impl Server {
             Life::Dropped if world.means(ns) => {
                 let (record, says) = world.newest_record();
                 let restores = matches!(says, Some((Says::Restored, _)));
-                // Opening the name takes the step that is missing; then it is looked at again.
+                // Opening the name completes the missing step; the mark is then rechecked.
                 self.phase = Phase::Named {
                     ns,
                     record,
                     restores,
                 };
             }
-            // The mark may be of an earlier deletion: what counts is when the name was freed since.
+            // The mark may be from an earlier deletion; the grace runs from when the name was last freed.
             Life::Dropped if !is_purge && !counts(world, (ns, &state), mutation) => self.finish(),
             Life::Dropped => self.phase = Phase::Unnamed { ns, state },
         }
     }
 }
 
-/// The time in the mark of a purge: it tells in which life.
+/// The timestamp of a purge mark, which identifies the life that was purged.
 fn purged(state: &State) -> u8 {
     u8::try_from(state.restored_by()).expect("few records")
 }
 
-/// Whether the grace of the deletion that counts is over: the last one that was marked.
+/// Whether the grace period of the last marked deletion has expired.
 fn counts(world: &World, (ns, state): (usize, &State), mutation: Option<Mutation>) -> bool {
     let marks = world.marks.iter();
     let marks = marks.filter(|(since, of)| *of == ns && *since > PURGED_MAX);

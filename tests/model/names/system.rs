@@ -8,15 +8,15 @@ use super::world::World;
 /// A step of the world.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Action {
-    /// A server goes on.
+    /// A server takes a step.
     Step(usize),
-    /// A server dies: what it had open and its present request are gone.
+    /// A server crashes, losing its open namespace and current request.
     Crash(usize),
     Tick,
 }
 
 impl Action {
-    /// Describes its effect on a world, for people.
+    /// Describes the action for a counterexample trace.
     pub fn tell(&self, world: &World) -> String {
         let names = format!("records {:?}, marks {:?}", world.records, world.marks);
         match self {
@@ -82,7 +82,7 @@ impl Model for System {
                 world.servers[index] = server;
             }
         }
-        // What a server leaves that died is finished by the next request, or found as a stray.
+        // A crashed server's work is completed by the next request, or found as a stray.
         let died = world.faults.crashes < self.scenario.faults.crashes;
         if !died && world.servers.iter().all(|server| server.op().is_none()) {
             world.check_end();

@@ -1,4 +1,4 @@
-//! The store: the records of a name, the logs of its namespaces, the marks for the reaper. And what must hold.
+//! The store (name records, namespace logs, reaper marks) and its invariants.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,12 +10,12 @@ use elacsym::types::{Nonce, Timestamp};
 
 use super::server::Server;
 
-/// Ticks for which a deleted namespace can be brought back.
+/// Ticks for which a deleted namespace can be restored.
 pub const GRACE: u8 = 2;
-/// The clock starts after the times that marks of purges have.
+/// The clock starts above all timestamps of purge marks.
 pub const PURGED_MAX: u8 = 20;
 
-/// Statement of a record about its namespace.
+/// The kind of a name record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Says {
     Created,
@@ -44,13 +44,13 @@ pub struct World {
     pub now: u8,
     pub servers: Vec<Server>,
     pub faults: Faults,
-    /// When each namespace was deleted last, if by a deletion with a grace.
+    /// Time of each namespace's last deletion, unless it was a purge.
     pub deleted_at: Vec<Option<u8>>,
     pub violation: Option<&'static str>,
 }
 
 impl World {
-    /// A name that means one namespace, which has begun.
+    /// A world whose name points to one initialised namespace.
     pub fn new(faults: Faults) -> Self {
         let mut world = Self {
             records: Vec::new(),
@@ -71,7 +71,7 @@ impl World {
         self.violation.get_or_insert(violation);
     }
 
-    /// Begins the log of a namespace that nothing names.
+    /// Creates the log of an unnamed namespace.
     pub fn begin_log(&mut self) -> usize {
         let ns = self.logs.len();
         self.logs
@@ -85,7 +85,7 @@ impl World {
         ns
     }
 
-    /// Appends to a log, whatever its newest state.
+    /// Appends to a log unconditionally.
     pub fn append(&mut self, ns: usize, entry: &Entry) -> Applied {
         let mut state = State::clone(&self.logs[ns]);
         let header = SlotHeader {
@@ -118,7 +118,7 @@ impl World {
         is_next
     }
 
-    /// Puts a record if it is absent; whether the record that is there now says the same.
+    /// Puts a record if absent; returns whether the stored record matches.
     pub fn put_record(&mut self, number: u64, record: Record) -> bool {
         let at = usize::try_from(number).expect("few records") - 1;
         if at == self.records.len() {
@@ -127,7 +127,7 @@ impl World {
         self.records.get(at) == Some(&record)
     }
 
-    /// The number of the newest record, and what it says.
+    /// The newest record and its number.
     pub fn newest_record(&self) -> (u64, Option<Record>) {
         (self.records.len() as u64, self.records.last().copied())
     }
@@ -136,7 +136,7 @@ impl World {
         matches!(self.records.last(), Some((Says::Created | Says::Restored, live)) if *live == ns)
     }
 
-    /// A client gets an answer from a namespace, or an acknowledgement.
+    /// Records that a namespace served a read or acknowledged a write.
     pub fn answer(&mut self, ns: usize) {
         if !self.means(ns) {
             self.fail("N1 a namespace answers that its name does not mean");
@@ -149,7 +149,7 @@ impl World {
         }
     }
 
-    /// Once nobody does anything more, a reaper must learn of every namespace that is not meant.
+    /// At quiescence, a reaper must be able to discover every unnamed namespace.
     pub fn check_end(&mut self) {
         let is_left = |ns: usize| {
             let marked = self.marks.iter().any(|(_, of)| *of == ns);

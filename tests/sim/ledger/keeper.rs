@@ -1,4 +1,4 @@
-//! Keepers of the ledger: what they ask, and how they write down what they hear.
+//! Ledger clients: request generation and recording of responses.
 
 use std::sync::Arc;
 
@@ -19,12 +19,12 @@ use crate::client::{Client, Silence};
 use crate::random::Random;
 use crate::shape;
 
-/// How often a keyed write is repeated while its outcome is unknown.
+/// Retry limit for a keyed write of unknown outcome.
 const REPEATS_MAX: u32 = 8;
-/// The longest that a keeper leaves the ledger read-only, milliseconds.
+/// The longest that a client leaves the ledger read-only, milliseconds.
 const READ_ONLY_MS_MAX: u64 = 400;
 
-/// One client of the ledger.
+/// A client of the ledger.
 #[derive(Debug)]
 pub(super) struct Keeper {
     pub(super) client: Client,
@@ -42,7 +42,7 @@ impl Keeper {
         }
     }
 
-    /// Does `n` things, one after the other.
+    /// Runs `n` operations sequentially.
     pub(super) async fn run(mut self, n: u32, lull_ms: u64) {
         for _ in 0..n {
             sleep_ms(self.choose(|random| match random.below(20) {
@@ -97,7 +97,7 @@ impl Keeper {
         self.write(request).await;
     }
 
-    /// One request of each kind, after the storm.
+    /// Sends one request of each kind, once faults have stopped.
     pub(super) async fn write_all_kinds(&mut self) {
         let requests = self.choose(|random| {
             let (delete, patch) = (delete_where(random), patch_where(random));
@@ -118,7 +118,7 @@ impl Keeper {
         }
     }
 
-    /// Writes one request and writes down what was heard of it.
+    /// Sends a write and records its outcome.
     pub(super) async fn write(&mut self, request: Request) {
         let key = self.choose(|random| {
             let key = u128::from(random.next()) << 64 | u128::from(random.next());
@@ -133,7 +133,7 @@ impl Keeper {
             heard = self.send(&request, key).await;
             lost |= matches!(heard, Err(Silence::Lost));
             tries += 1;
-            // A change of settings has no key: each one sent may happen.
+            // A settings change has no idempotency key, so every attempt may be applied.
             if !lost
                 || heard.is_ok()
                 || key.is_none()
@@ -281,7 +281,7 @@ fn test(random: &mut Random, attribute: &'static str, ops: &[CompareOp], operand
     }
 }
 
-/// A filter that never means the counter.
+/// A filter that never matches the counter.
 fn filter(random: &mut Random) -> Test {
     let value = random.below(3) as i64;
     match random.below(4) {

@@ -1,7 +1,7 @@
-//! A namespace whose whole content is replayed: clients patch, count, delete and patch by filter, under
-//! conditions, and one model of a few lines must explain everything they heard.
+//! A namespace checked by full replay: clients issue conditional patches, increments, deletes and patches by filter, and a
+//! small model must explain every response.
 //!
-//! `model.rs` says what a request means, `keeper.rs` what clients do, `replay.rs` whether it fits.
+//! `model.rs` defines request semantics, `keeper.rs` the clients, and `replay.rs` the checker.
 
 mod keeper;
 mod model;
@@ -24,7 +24,7 @@ use replay::{Event, Heard, Refusal};
 
 pub(crate) const NAME: &str = "ledger";
 
-/// Most writes of one simulation whose outcome nobody knows: each doubles what the replay has to try.
+/// Maximum writes of unknown outcome per simulation; each doubles the replay's search space.
 const UNKNOWN_MAX: usize = 8;
 
 /// Limits that a few documents reach.
@@ -40,7 +40,7 @@ pub(crate) fn name() -> NamespaceName {
     NamespaceName::parse(NAME).expect("a legal name")
 }
 
-/// All that keepers asked and heard.
+/// The requests and responses of all ledger clients.
 #[derive(Debug, Default)]
 pub(crate) struct Ledger(Mutex<Book>);
 
@@ -65,7 +65,7 @@ impl Ledger {
         book.events.iter().filter(unknown).count()
     }
 
-    /// What no replay explains.
+    /// The observations that no replay explains.
     pub(crate) fn violations(&self, world: &World) -> Vec<String> {
         let book = self.0.lock();
         if book.events.is_empty() {
@@ -74,7 +74,7 @@ impl Ledger {
         replay::violations(world, &book.events, &book.refusals)
     }
 
-    /// What has certainly been added to the counter, and what perhaps.
+    /// Definite and possible increments of the counter.
     fn counted(&self) -> (i64, i64) {
         let book = self.0.lock();
         let (mut surely, mut perhaps) = (0, 0);
@@ -107,7 +107,7 @@ impl Keepers {
         Keeper::new(client, &self.ledger)
     }
 
-    /// Begins the namespace, in the calm before the storm.
+    /// Creates the namespace before faults begin.
     pub(crate) async fn begin(&self) {
         let node = self
             .fleet
@@ -118,12 +118,12 @@ impl Keepers {
         first.write(Request::first()).await;
     }
 
-    /// A keeper that does `n` things.
+    /// Runs a client for `n` operations.
     pub(crate) async fn run(self: Arc<Self>, id: u64, place: usize, n: u32, lull_ms: u64) {
         self.keeper(format!("k{id}"), place).run(n, lull_ms).await;
     }
 
-    /// With all faults over: every node shows one content, takes writes, and the counter has lost nothing.
+    /// Checks, once faults have stopped, that all nodes agree and accept writes, and that no increment was lost.
     pub(crate) async fn conclude(&self) {
         let mut nodes = self.fleet.live_nodes();
         nodes.push(self.fleet.fresh_node("ledger's fresh node".to_owned()));

@@ -1,4 +1,4 @@
-//! What requests mean, as naively as can be: the content before, the content after, what was done.
+//! A naive model of request semantics: maps the old contents to the new contents and an outcome.
 
 use std::collections::BTreeMap;
 
@@ -10,18 +10,18 @@ pub(crate) type Patch = BTreeMap<&'static str, Option<i64>>;
 
 /// Documents that are written, patched and deleted.
 pub(crate) const DOCUMENTS: u64 = 8;
-/// The document that is only ever counted up, and its group, which no filter means.
+/// The counter document, which is only incremented, and its group, which no filter matches.
 pub(crate) const COUNTER: u64 = 100;
 const COUNTERS: i64 = 1_000;
 /// Rows that writes by filter may change.
 pub(crate) const DELETED_MAX: usize = 3;
 pub(crate) const PATCHED_MAX: usize = 2;
 
-/// What a document's value is compared with.
+/// The right-hand side of a comparison.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Operand {
     Is(i64),
-    /// That of the new document.
+    /// An attribute of the new document.
     New(&'static str),
 }
 
@@ -43,7 +43,7 @@ impl Test {
         match (self.op, operand) {
             (CompareOp::Eq, operand) => current == operand,
             (CompareOp::Lt, None) => false,
-            // Nothing is less than anything.
+            // A missing value is less than any value.
             (CompareOp::Lt, Some(value)) => current.is_none_or(|current| current < value),
             (CompareOp::Gte, None) => true,
             (CompareOp::Gte, Some(value)) => current.is_some_and(|current| current >= value),
@@ -52,7 +52,7 @@ impl Test {
     }
 }
 
-/// One request.
+/// A write request.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Request {
     /// Whether it may be partial.
@@ -68,19 +68,19 @@ pub(crate) struct Request {
     pub(crate) read_only: Option<bool>,
 }
 
-/// What a request did.
+/// The outcome of a request.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Done {
     pub(crate) n_upserted: u64,
     pub(crate) n_patched: u64,
     pub(crate) n_deleted: u64,
     pub(crate) remaining: bool,
-    /// The ids upserted, patched and deleted; an answer to a repeated request has none.
+    /// The ids upserted, patched and deleted; absent in the response to a retry.
     pub(crate) ids: Option<[Vec<u64>; 3]>,
 }
 
 impl Done {
-    /// Whether what was heard is this.
+    /// Whether the observed outcome matches this one.
     pub(crate) fn fits(&self, heard: &Self) -> bool {
         let counts = |done: &Self| {
             (
@@ -101,7 +101,7 @@ pub(crate) struct State {
     pub(crate) read_only: bool,
 }
 
-/// Why nothing was done.
+/// The reason a request was rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Refused {
     ReadOnly,
@@ -109,7 +109,7 @@ pub(crate) enum Refused {
 }
 
 impl Request {
-    /// The one that begins the namespace.
+    /// The request that creates the namespace.
     pub(crate) fn first() -> Self {
         let counter = (COUNTER, counter(0));
         let others = (0..DOCUMENTS / 2).map(|id| {
@@ -129,7 +129,7 @@ impl Request {
         }
     }
 
-    /// Counts one up from `known`, by an upsert or by a patch.
+    /// Increments the counter from `known`, by upsert or by patch.
     pub(crate) fn count(known: i64, by_patch: bool) -> Self {
         let unchanged = Some(Test {
             attribute: "n",
@@ -150,7 +150,7 @@ impl Request {
         }
     }
 
-    /// Whether it counts up.
+    /// Whether the request increments the counter.
     pub(crate) fn counts(&self) -> bool {
         let conditional = self.upsert_if.is_some() || self.patch_if.is_some();
         let upserts = self.upserts.iter().map(|(id, _)| id);
@@ -158,7 +158,7 @@ impl Request {
         conditional && ids.any(|id| *id == COUNTER)
     }
 
-    /// The state after it and what it did; an error where it is refused.
+    /// Returns the new state and the outcome, or the reason for rejection.
     pub(crate) fn of(&self, before: &State) -> Result<(State, Done), Refused> {
         let mut state = before.clone();
         if let Some(read_only) = self.read_only {
@@ -183,7 +183,7 @@ impl Request {
                 overlay(&mut state.content, *id, patch);
             }
         }
-        // Operations on ids see what filters did, and not each other.
+        // Operations by id see the effects of filter operations, but not of each other.
         let seen = state.content.clone();
         let nothing = |_: &str| None;
         for (id, patch) in &self.patches {
@@ -241,7 +241,7 @@ fn matching(content: &Content, test: &Test) -> Vec<u64> {
     matching.map(|(id, _)| *id).collect()
 }
 
-/// Cuts what is too much; `true` if it was.
+/// Truncates `ids` to `most`; `true` if any were dropped.
 fn cut(ids: &mut Vec<u64>, most: usize, partial: bool) -> Result<bool, Refused> {
     let over = ids.len() > most;
     if over && !partial {

@@ -1,7 +1,7 @@
-//! Is there one order of all that was asked which explains all that was heard?
+//! Searches for an order of all requests that explains all responses.
 //!
-//! Sequences order what was acknowledged; requests of one sequence went in together, in some order. What nobody
-//! knows may have happened once, anywhere after it was sent, or never.
+//! Acknowledged requests are ordered by sequence; those that share one were committed together, in some order. A request of
+//! unknown outcome was applied at most once, at any point after it was sent.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -10,10 +10,10 @@ use elacsym::types::WalSeq;
 use super::model::{Content, Done, Refused, Request, State};
 use crate::world::World;
 
-/// Places looked at before the search gives up.
+/// Search states visited before giving up.
 const PLACES_MAX: usize = 400_000;
 
-/// What was heard.
+/// The observed outcome of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Heard {
     /// The request was acknowledged.
@@ -24,22 +24,22 @@ pub(crate) enum Heard {
         content: Content,
         strong: bool,
     },
-    /// Nobody knows whether it happened, or will.
+    /// The request may have been applied, or may still be.
     Nothing,
 }
 
-/// One write or read.
+/// A write or read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Event {
     pub(crate) by: String,
-    /// The numbers of the events at which it was sent and answered.
+    /// Event numbers of the request and the response.
     pub(crate) sent: u64,
     pub(crate) answered: u64,
     pub(crate) request: Option<Request>,
     pub(crate) heard: Heard,
 }
 
-/// A request that was refused for what the namespace held.
+/// A request rejected because of the namespace's state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Refusal {
     pub(crate) by: String,
@@ -49,7 +49,7 @@ pub(crate) struct Refusal {
     pub(crate) refused: Refused,
 }
 
-/// All that is known of one sequence.
+/// All observations at one sequence.
 #[derive(Debug, Default)]
 struct Level<'a> {
     seq: u64,
@@ -71,12 +71,12 @@ struct Search<'a> {
     /// Requests of unknown outcome, each with the first level it can come before.
     unknown: Vec<(&'a Request, usize)>,
     seen: HashSet<Place>,
-    /// The states after each level of the way that is tried.
+    /// The state after each level on the current search path.
     way: Vec<State>,
     deepest: (usize, String),
 }
 
-/// Finds what breaks a law, given all that was heard.
+/// Finds invariant violations in the observations.
 pub(crate) fn violations(world: &World, events: &[Event], refusals: &[Refusal]) -> Vec<String> {
     let mut found = out_of_time(events);
     let levels = match levels(events) {
@@ -132,7 +132,7 @@ fn seq_of(event: &Event) -> Option<u64> {
     }
 }
 
-/// Whatever was answered before something else was sent comes before it.
+/// Checks real-time order: an operation that completed before another was sent must precede it.
 fn out_of_time(events: &[Event]) -> Vec<String> {
     let mut found = Vec::new();
     for first in events {
@@ -273,7 +273,7 @@ impl Search<'_> {
         false
     }
 
-    /// What nobody knows happens here.
+    /// Tries applying a request of unknown outcome here.
     fn take_unknown(&mut self, place: &Place) -> bool {
         for at in 0..self.unknown.len() {
             let bit = 1_u32 << at;
@@ -303,7 +303,7 @@ impl Search<'_> {
         }
     }
 
-    /// A refusal that no state between question and answer gives reason for.
+    /// Reports a rejection that no state between request and response justifies.
     fn unfounded(&self, refusal: &Refusal) -> Option<String> {
         let known = |event: &Event| event.answered < refusal.sent;
         let before = |level: &Level<'_>| {
@@ -313,7 +313,7 @@ impl Search<'_> {
         let oldest = self.levels.iter().rposition(before).unwrap_or(0);
         let possible = self.levels.iter().zip(&self.way).skip(oldest);
         let mut possible = possible.filter(|(level, _)| {
-            // A level of reads alone is a state of writes before it.
+            // A level with only reads shows the state left by earlier writes.
             level.seq == self.levels[oldest].seq
                 || level.writes.is_empty()
                 || level.first_sent < refusal.answered
@@ -347,7 +347,7 @@ mod tests {
         }
     }
 
-    /// Writes that were acknowledged as the model has them, one after the other.
+    /// A sequential history of writes, acknowledged as the model predicts.
     fn history(requests: Vec<Request>) -> (Vec<Event>, State) {
         let mut state = State::default();
         let mut events = Vec::new();

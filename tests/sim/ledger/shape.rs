@@ -1,4 +1,4 @@
-//! What requests to the ledger look like to an engine, and what its answers mean.
+//! Conversion of ledger requests and responses to and from the engine's types.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use elacsym::types::{DocId, Value};
 
 use super::model::{self, Content, Done, Operand, Request, Test};
 
-/// A condition with a place for the new document's value.
+/// A condition with a placeholder for the new document's value.
 #[derive(Debug)]
 struct Referring {
     test: Test,
@@ -134,7 +134,7 @@ pub(super) fn done_of(outcome: &WriteOutcome) -> Done {
     }
 }
 
-/// Rows as a content; `None` where one is none of the ledger.
+/// Converts rows to ledger contents; `None` if any is not a ledger row.
 pub(super) fn content_of<'a>(
     rows: impl Iterator<Item = (&'a DocId, &'a [(Arc<str>, Value)])>,
 ) -> Option<Content> {

@@ -1,4 +1,4 @@
-//! Clients that write to one name, delete what it means and bring it back.
+//! Clients that write to one name, and delete and restore its namespace.
 
 use elacsym::namespace::Engine;
 use elacsym::query::request::Consistency;
@@ -15,12 +15,12 @@ use crate::shape::{batch_of, query};
 /// Documents that clients write.
 const DOCUMENTS: u64 = 2;
 
-/// All requests to the name, and what was heard of them.
+/// All requests to the name, with their outcomes.
 #[derive(Debug)]
 pub(super) struct History {
     pub(super) operations: Mutex<Vec<Operation>>,
     last_value: Mutex<Written>,
-    /// For how long a deleted namespace can be brought back at least, milliseconds.
+    /// Minimum time for which a deleted namespace can be restored, milliseconds.
     grace_ms: u64,
 }
 
@@ -44,7 +44,7 @@ pub(super) fn name() -> NamespaceName {
     NamespaceName::parse("name").expect("a legal name")
 }
 
-/// Does `n` things, one after the other.
+/// Runs `n` operations sequentially.
 pub(super) async fn run(client: Client, history: &History, n: u64) {
     for _ in 0..n {
         sleep_ms(client.world.choose(|random| random.below(120))).await;
@@ -95,7 +95,7 @@ async fn undelete(client: &Client, history: &History) {
     ask_and_record(client, history, Request::Undelete, ask, |()| Heard::Done).await;
 }
 
-/// Removes what deleted namespaces leave, as every server does now and then.
+/// Reaps deleted namespaces, as every server does periodically.
 async fn reap(client: &Client) {
     let reaped = client.call(async |engine: Engine| engine.reap(false).await);
     let reaped = reaped.await;
@@ -130,7 +130,7 @@ async fn ask_and_record<T>(
             Ok(_) => world.note(format_args!("was written")),
             Err(_) => u64::MAX,
         };
-        // A second time where the first namespace is deleted before the documents are in it.
+        // Twice, in case the first namespace is deleted before the documents are written.
         for _ in 0..2 {
             record(Request::Create, Heard::Unknown, created_by);
         }
@@ -170,7 +170,7 @@ fn count(client: &Client, request: Request, heard: &Heard) {
     });
 }
 
-/// An answer that must come, once all faults are over.
+/// Requires a call to succeed once faults have stopped.
 pub(super) async fn must<T>(client: &Client, what: &str, answer: Heeded<T>) -> Option<T> {
     match answer {
         Ok(answer) => Some(answer),

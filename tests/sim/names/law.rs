@@ -1,4 +1,4 @@
-//! The law of a name: one namespace or none, its documents, and what a deletion and an undelete make of it.
+//! The sequential specification of a name: at most one namespace, its documents, and the effects of delete and undelete.
 
 use std::collections::BTreeMap;
 
@@ -8,19 +8,19 @@ use crate::linear::Event;
 /// Documents by id.
 pub(super) type Documents = BTreeMap<u64, Written>;
 
-/// Meaning of a name.
+/// The state of a name.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub(super) enum Meaning {
-    /// Nothing, and it never meant anything.
+    /// Never used.
     #[default]
     Nothing,
-    /// A namespace that serves.
+    /// A live namespace.
     Live {
         documents: Documents,
-        /// Whether an undelete brought it back: another one at the same time is told so too.
+        /// Whether an undelete restored it; a concurrent undelete then succeeds too.
         restored: bool,
     },
-    /// A deleted namespace, which an undelete brings back.
+    /// A deleted namespace that can be restored.
     Deleted {
         documents: Documents,
         /// The latest moment from which the grace may count, virtual milliseconds; `None` where it was purged.
@@ -46,12 +46,12 @@ pub(super) enum Request {
     Undelete,
 }
 
-/// Answer that a client heard.
+/// The response that a client observed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Heard {
     /// Done.
     Done,
-    /// These documents, all there are.
+    /// All documents of the namespace.
     Rows(Documents),
     /// 404: no such namespace.
     NotFound,
@@ -59,7 +59,7 @@ pub(super) enum Heard {
     Exists,
     /// 410: the grace is over.
     Gone,
-    /// Nothing that says whether it was done.
+    /// The outcome is unknown.
     Unknown,
 }
 
@@ -69,13 +69,13 @@ pub(super) struct Operation {
     pub(super) by: String,
     pub(super) request: Request,
     pub(super) heard: Heard,
-    /// Numbers of events.
+    /// Event numbers.
     pub(super) sent: u64,
     pub(super) answered: u64,
     /// Virtual milliseconds.
     pub(super) sent_ms: u64,
     pub(super) answered_ms: u64,
-    /// For how long a deleted namespace can be brought back at least, milliseconds.
+    /// Minimum time for which a deleted namespace can be restored, milliseconds.
     pub(super) grace_ms: u64,
 }
 

@@ -1,7 +1,7 @@
-//! Names that are deleted and brought back, by servers that stand still or die between any two of their steps.
+//! Deletion and restoration of names, by servers that stall or crash between any two steps.
 //!
-//! A simulation of its own: one name, few requests, and nearly all of them about what the name means, so that a hundred
-//! thousand seeds are an hour's work. `client.rs` says what is asked, `law.rs` what may be answered.
+//! A separate simulation with one name and few requests, nearly all lifecycle operations, so that 100,000 seeds take an hour.
+//! `client.rs` has the workload, `law.rs` the specification.
 
 mod client;
 mod law;
@@ -28,11 +28,11 @@ use client::{History, must, name};
 use law::Meaning;
 
 const HOUR_MS: u64 = 3_600_000;
-/// Time for everything late to arrive, milliseconds.
+/// Time for all delayed requests to arrive, milliseconds.
 const SETTLE_MS: u64 = 120_000;
-/// The clock of a store over HTTP counts seconds, so that a grace may seem over that much sooner.
+/// An HTTP store's clock has one-second resolution, so a grace period may expire that much early.
 const TICK_MS: u64 = 1_000;
-/// Rounds after which nothing is left that a reaper removes.
+/// Rounds after which a reaper has nothing left to remove.
 const ROUNDS: u32 = 8;
 
 struct Plan {
@@ -73,7 +73,7 @@ impl Plan {
                     undelete_grace_ms: [200, 1_500, 10_000, HOUR_MS][random.below(4) as usize],
                     ..GarbageCollection::default()
                 },
-                // Reapers are sent by clients: idle rounds would be most of the work.
+                // Clients trigger reaping; idle rounds would dominate the run time.
                 background: BackgroundOptions {
                     find: false,
                     interval_ms: HOUR_MS,
@@ -95,7 +95,7 @@ impl Plan {
     }
 }
 
-/// Runs one seed on a thread of its own time.
+/// Runs one seed in virtual time.
 pub(crate) fn simulate(seed: u64, keep_trace: bool) -> Outcome {
     crate::run::in_virtual_time(simulate_in(seed, keep_trace))
 }
@@ -135,7 +135,7 @@ async fn simulate_in(seed: u64, keep_trace: bool) -> Outcome {
         while let Some(ended) = clients.join_next().await {
             ended.expect("no client panics");
         }
-        // Dropped here: what befalls the nodes ends with the work.
+        // Dropped here, so that node faults stop with the workload.
     }
     world.set_stormy(false);
     world.note(format_args!("the storm is over"));
@@ -198,8 +198,7 @@ fn unlawful(world: &World, history: &History) -> Option<String> {
     }
 }
 
-/// Of namespaces that the name does not mean, only the birth record and the last manifest may stay once garbage is
-/// collected.
+/// After garbage collection, an unnamed namespace may keep only its birth record and last manifest.
 async fn nothing_is_left(world: &World, store: &Store, sweeper: &Client) {
     for _ in 0..ROUNDS {
         // Over HTTP the log of a namespace that has ended stays for an hour.

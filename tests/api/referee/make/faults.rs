@@ -1,4 +1,4 @@
-//! One thing that may be wrong with a request. Whether it is, and what follows, the referee knows.
+//! Mutations that may invalidate a request. The referee decides whether they do, and the expected response.
 
 use serde_json::{Value, json};
 
@@ -7,7 +7,7 @@ use super::{METRICS, Plan, scores};
 use crate::referee::model::Model;
 use crate::referee::seed::Seed;
 
-/// Spoils a query.
+/// Mutates a query.
 pub(super) fn spoil_query(seed: &mut Seed, plan: &Plan, model: &Model, body: &mut Value) {
     if seed.below(2) == 0 {
         body["filters"] = wild(seed, plan, model);
@@ -95,7 +95,7 @@ pub(super) fn spoil_query(seed: &mut Seed, plan: &Plan, model: &Model, body: &mu
     }
 }
 
-/// Spoils a query for numbers.
+/// Mutates an aggregate query.
 pub(super) fn spoil_totals(seed: &mut Seed, plan: &Plan, model: &Model, body: &mut Value) {
     let names: Vec<&str> = model.attributes.keys().map(String::as_str).collect();
     let name = names.first().map_or("nope", |_| seed.pick(&names));
@@ -122,7 +122,7 @@ pub(super) fn spoil_totals(seed: &mut Seed, plan: &Plan, model: &Model, body: &m
     body[field] = value;
 }
 
-/// Spoils several queries at once.
+/// Mutates a multi-query.
 pub(super) fn spoil_several(seed: &mut Seed, body: &mut Value) {
     let (field, value) = seed.pick(&[
         ("queries", json!([])),
@@ -148,7 +148,7 @@ pub(super) fn spoil_several(seed: &mut Seed, body: &mut Value) {
     body[field] = value;
 }
 
-/// Spoils a write.
+/// Mutates a write.
 pub(super) fn spoil_write(seed: &mut Seed, plan: &Plan, model: &Model, body: &mut Value) {
     let names: Vec<&str> = model.attributes.keys().map(String::as_str).collect();
     let name = names.first().map_or("nope", |_| seed.pick(&names));
@@ -190,7 +190,7 @@ pub(super) fn spoil_write(seed: &mut Seed, plan: &Plan, model: &Model, body: &mu
         }
         4 => body["delete_by_filter"] = wild(seed, plan, model),
         5 => {
-            // A lone condition is wrong already.
+            // A condition without its operation is already invalid.
             let (condition, operations) = seed.pick(&[
                 ("upsert_condition", ["upsert_rows", "upsert_columns"]),
                 ("patch_condition", ["patch_rows", "patch_columns"]),

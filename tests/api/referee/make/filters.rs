@@ -1,4 +1,4 @@
-//! Filters that are right for a namespace, and tests of any attribute by any operator with any operand.
+//! Generates valid filters, and predicates with an arbitrary attribute, operator and operand.
 
 use serde_json::{Value, json};
 
@@ -8,7 +8,7 @@ use crate::referee::pattern;
 use crate::referee::seed::Seed;
 use crate::referee::value::{Kind, Scalar};
 
-/// A filter nested at most so deep.
+/// A filter nested at most `depth` deep.
 pub(super) fn filter(seed: &mut Seed, plan: &Plan, model: &Model, depth: usize) -> Value {
     let many = |seed: &mut Seed| -> Value {
         let len = seed.below(4);
@@ -133,9 +133,9 @@ const OPERATORS: [&str; 22] = [
     "Equals",
 ];
 
-/// A test that may be refused, inside a filter that is not.
+/// A possibly invalid predicate inside an otherwise valid filter.
 pub(super) fn wild(seed: &mut Seed, plan: &Plan, model: &Model) -> Value {
-    // Of lists that never had an element, the API does not say what they may be asked.
+    // The API does not specify filters on lists that have always been empty.
     let known = model.attributes.iter();
     let known = known.filter(|(_, one)| one.kind != Kind::ListOfUnknown);
     let known = known.map(|(name, _)| name.as_str());

@@ -1,5 +1,5 @@
-//! Namespaces, documents, writes and queries from a seed. Few distinct values of each type, so that
-//! equality, order and membership all happen often; those at the ends of each type among them.
+//! Generates namespaces, documents, writes and queries from a seed. Each type has few distinct values, including its extremes,
+//! so that equality, order and membership predicates often match.
 
 mod faults;
 mod filters;
@@ -23,13 +23,13 @@ pub(super) use writes::{schema_change, write};
 struct Column {
     name: String,
     kind: Kind,
-    /// What the schema says of it, where it says anything.
+    /// The schema declaration, if any.
     declared: Option<Value>,
     /// The step from which documents have it.
     from: usize,
 }
 
-/// What a namespace will be filled with.
+/// The plan for populating a namespace.
 #[derive(Debug, Clone)]
 pub(super) struct Plan {
     id_kind: Scalar,
@@ -37,7 +37,7 @@ pub(super) struct Plan {
     columns: Vec<Column>,
     vectors: Vec<Column>,
     metric: &'static str,
-    /// Vectors of small whole numbers, of which many are equally far.
+    /// Whether vectors have small integer components, which produces many ties.
     whole: bool,
 }
 
@@ -97,7 +97,7 @@ impl Plan {
         }
     }
 
-    /// The declarations that a write must bring for what it is about to use.
+    /// The declarations that a write needs for the attributes it uses.
     fn declarations(&self, model: &Model, step: usize, with_vectors: bool) -> Map<String, Value> {
         let vectors = self.vectors.iter().filter(|_| with_vectors);
         let columns = self.columns.iter().filter(|column| column.from <= step);
@@ -131,7 +131,7 @@ impl Plan {
         Value::Object(document)
     }
 
-    /// A value for a column: of an undeclared one, one whose type can be seen.
+    /// A value for a column; if the column is undeclared, one whose type can be inferred.
     fn value(&self, seed: &mut Seed, column: &Column) -> Value {
         let one = |seed: &mut Seed, scalar| match (scalar, &column.declared) {
             (Scalar::Float, None) => json!(scalar_value(seed, scalar).as_f64().expect("a number")),

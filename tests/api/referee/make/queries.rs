@@ -1,4 +1,4 @@
-//! Queries of a namespace.
+//! Query generation.
 
 use serde_json::{Value, json};
 
@@ -20,7 +20,7 @@ pub(in crate::referee) fn query(seed: &mut Seed, plan: &Plan, model: &Model) -> 
     if seed.once_in(4) {
         body["vector_encoding"] = json!(seed.pick(&["float", "base64"]));
     }
-    // How segments are searched never changes an answer.
+    // The search strategy never changes a result.
     if seed.once_in(3) {
         let plans = [
             json!("filter_first"),
@@ -48,7 +48,7 @@ pub(in crate::referee) fn query(seed: &mut Seed, plan: &Plan, model: &Model) -> 
     body
 }
 
-/// Several queries, perhaps to become one list. What near ties decide must not be told by ranks.
+/// A multi-query, possibly fused. Fused ranks must not depend on near ties.
 fn several(seed: &mut Seed, plan: &Plan, model: &Model) -> Value {
     let fused = seed.below(2) == 0;
     let n_queries = if fused { 2 } else { 1 } + seed.below(3);
@@ -86,7 +86,7 @@ fn several(seed: &mut Seed, plan: &Plan, model: &Model) -> Value {
     body
 }
 
-/// One question, without what is for all of a request.
+/// A subquery, without the request-level options.
 fn one(seed: &mut Seed, plan: &Plan, model: &Model, with_vectors: bool) -> Value {
     let mut body = json!({});
     let mut vectors = model.vectors();
@@ -145,7 +145,7 @@ fn one(seed: &mut Seed, plan: &Plan, model: &Model, with_vectors: bool) -> Value
     body
 }
 
-/// Lets only some rows be alike.
+/// Limits the number of rows that share a value.
 fn alike(seed: &mut Seed, model: &Model, body: &mut Value, limit: usize) {
     let attributes = model.attributes.iter();
     let single = attributes.filter(|(_, one)| one.filterable && matches!(one.kind, Kind::One(_)));

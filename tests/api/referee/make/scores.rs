@@ -1,4 +1,4 @@
-//! Rank expressions that are right for a namespace, and such that may not be.
+//! Generates valid and possibly invalid rank expressions.
 
 use serde_json::{Value, json};
 
@@ -8,7 +8,7 @@ use crate::referee::model::Model;
 use crate::referee::seed::Seed;
 use crate::referee::value::{Kind, Scalar};
 
-/// A score nested at most so deep.
+/// A score nested at most `depth` deep.
 pub(super) fn score(seed: &mut Seed, plan: &Plan, model: &Model, depth: usize) -> Value {
     let many = |seed: &mut Seed| -> Vec<Value> {
         let len = 1 + seed.below(3);
@@ -40,7 +40,7 @@ pub(super) fn score(seed: &mut Seed, plan: &Plan, model: &Model, depth: usize) -
     }
 }
 
-/// The product with a sparse vector; a filter where there is none.
+/// A sparse dot product, or a filter if there is no sparse attribute.
 fn sparse(seed: &mut Seed, plan: &Plan, model: &Model) -> Value {
     let attributes = model.attributes.iter();
     let sparse = attributes.filter(|(_, one)| one.kind == Kind::Sparse);
@@ -51,7 +51,7 @@ fn sparse(seed: &mut Seed, plan: &Plan, model: &Model) -> Value {
     json!([seed.pick(&sparse), "SparseKNN", super::weights(seed)])
 }
 
-/// A score of an attribute's value; of a filter where there is no such attribute.
+/// A score from an attribute's value, or from a filter if no attribute fits.
 fn of_value(seed: &mut Seed, plan: &Plan, model: &Model) -> Value {
     let numeric: Vec<(&String, Scalar)> = model
         .attributes

@@ -1,8 +1,8 @@
-//! Filters as text that finds what their arrays find: it says of each test what becomes of missing values.
+//! Converts array filters to equivalent text filters, handling missing values explicitly in each predicate.
 
 use serde_json::Value;
 
-/// Writes a filter out as text; none for one that text cannot say, such as an empty list.
+/// Formats a filter as text; `None` if text cannot express it, as with an empty list.
 pub(in crate::referee) fn sentence(filter: &Value) -> Option<String> {
     match filter.as_array()?.as_slice() {
         [Value::String(name), Value::Array(children)] if name == "And" || name == "Or" => {
@@ -42,7 +42,7 @@ fn test(name: &str, op: &str, value: &Value) -> Option<String> {
         "AnyLte" => ("ANY ", "<="),
         "AnyGt" => ("ANY ", ">"),
         "AnyGte" => ("ANY ", ">="),
-        // Patterns may name attributes of which nothing else may be asked, `IS NULL` neither.
+        // Patterns may name attributes that allow no other predicate, not even `IS NULL`.
         _ => return None,
     };
     let takes_missing = op.starts_with("Not") || op == "Lt" || op == "Lte";

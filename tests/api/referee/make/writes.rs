@@ -1,4 +1,4 @@
-//! Writes to a namespace.
+//! Write generation.
 
 use serde_json::{Map, Value, json};
 
@@ -94,7 +94,7 @@ pub(in crate::referee) fn schema_change(seed: &mut Seed, model: &Model) -> Value
     let mut options = json!({"type": attribute.kind.name()});
     match seed.below(4) {
         0 => return json!({name: attribute.kind.name()}),
-        // Long text may be there that could not have been written to a filterable attribute.
+        // Existing text may be too long for a filterable attribute.
         1 => options["filterable"] = json!(attribute.filterable && seed.once_in(2)),
         2 => options["filterable"] = json!(true),
         _ => {
@@ -141,7 +141,7 @@ fn patches(seed: &mut Seed, plan: &Plan, model: &Model, ids: Vec<Value>) -> Vec<
         .collect()
 }
 
-/// New values for some attributes, null for some, seldom one that is new; those to declare are known.
+/// Sets some attributes, nulls others and occasionally adds one; those that need a declaration already exist.
 fn patch(seed: &mut Seed, plan: &Plan, model: &Model) -> Map<String, Value> {
     let known = |name: &String| model.attributes.contains_key(name);
     let columns = plan.columns.iter();
