@@ -1,6 +1,6 @@
 //! `elacsym top`: live server metrics in a terminal.
 //!
-//! Owns: the polling and the terminal. Must not know: the engine; it reads `/metrics` as any scraper does. Read `screen.rs` first.
+//! Owns: polling and the terminal. Must not know: the engine; it reads `/metrics` like any scraper. Read `screen.rs` first.
 
 mod scrape;
 mod screen;
