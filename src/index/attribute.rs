@@ -1,12 +1,12 @@
-//! The index of one attribute: which parts it has, and their directory.
+//! The index of one attribute: its sections and their directory.
 //!
 //! | values | column | dictionary and lists |
 //! |---|---|---|
-//! | single numbers, booleans, times | of the numbers | - |
-//! | single texts, UUIDs | of places in the dictionary | yes |
+//! | scalar numbers, booleans, times | values | - |
+//! | scalar strings, UUIDs | dictionary ordinals | yes |
 //! | lists of anything | - | of their elements |
 //!
-//! Rows without a value are listed beside them where there are some and not all are.
+//! Rows without a value get their own posting list, unless no row or every row lacks one.
 
 use std::ops::Range;
 
@@ -18,24 +18,24 @@ use super::term;
 use crate::error::Result;
 use crate::types::{AttributeType, ScalarType};
 
-/// A part of an attribute's index that is a section of the index file.
+/// A section of the index file that belongs to an attribute index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Section {
     /// Numbers in row order.
     Column,
-    /// Values in order.
+    /// Sorted distinct values.
     Dictionary,
-    /// Rows of values that many rows have; of sparse vectors, of dimensions, with their weights.
+    /// Posting lists of frequent values, or of sparse vector dimensions (with weights).
     Lists,
     /// Rows without a value.
     Missing,
 }
 
 impl Section {
-    /// All of them.
+    /// All sections.
     pub const ALL: [Self; 4] = [Self::Column, Self::Dictionary, Self::Lists, Self::Missing];
 
-    /// Its name.
+    /// The section name.
     pub fn name(self) -> &'static str {
         match self {
             Self::Column => "column",
@@ -46,7 +46,7 @@ impl Section {
     }
 }
 
-/// The type of the values, and whether they are lists; `None` for a type that filters, orders and groups cannot name.
+/// The scalar type and whether values are lists; `None` for a type that cannot be filtered, sorted or grouped on.
 fn shape_of(kind: AttributeType) -> Option<(ScalarType, bool)> {
     match kind {
         AttributeType::Scalar(kind) => Some((kind, false)),
@@ -70,7 +70,7 @@ pub struct AttributeIndex {
 }
 
 impl AttributeIndex {
-    /// An index without its parts; `None` for a type that has none.
+    /// Creates an index with no sections; `None` if the type is not indexable.
     pub(super) fn empty(kind: AttributeType, n_rows: u32, n_missing: u32) -> Option<Self> {
         let (kind, is_list) = shape_of(kind)?;
         Some(Self {
@@ -84,7 +84,7 @@ impl AttributeIndex {
         })
     }
 
-    /// Rows of the segment.
+    /// The segment's row count.
     pub fn n_rows(&self) -> usize {
         self.n_rows as usize
     }
@@ -94,7 +94,7 @@ impl AttributeIndex {
         self.column.as_ref()
     }
 
-    /// The distinct values; single numbers have none.
+    /// The dictionary of distinct values; numeric scalars have none.
     pub fn dictionary(&self) -> Option<&Dictionary> {
         self.dictionary.as_ref()
     }
@@ -123,8 +123,8 @@ impl AttributeIndex {
         out
     }
 
-    /// Decodes a directory: of an attribute of type `kind`, of which `n_missing` of `n_rows` rows have no value, in the
-    /// sections that `place` finds. Errors: `Corrupted`.
+    /// Decodes the directory of an attribute that is missing in `n_missing` of `n_rows` rows. `place` locates the sections.
+    /// Errors: `Corrupted`.
     pub fn decode(
         kind: AttributeType,
         (n_rows, n_missing): (u32, u64),
@@ -162,7 +162,7 @@ impl AttributeIndex {
         Ok(index)
     }
 
-    /// The bytes it takes in memory, about.
+    /// Approximate memory usage in bytes.
     pub fn memory_bytes(&self) -> usize {
         size_of::<Self>()
             + self.column.as_ref().map_or(0, Column::memory_bytes)

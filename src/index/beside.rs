@@ -1,4 +1,4 @@
-//! Columns of one segment side by side, block by block.
+//! Block-by-block scan over several columns of one segment.
 
 use std::sync::Arc;
 
@@ -9,18 +9,18 @@ use super::pages::{Pages, WINDOW_BYTES};
 use crate::error::Result;
 use crate::filter::RowMask;
 
-/// The wanted rows of a block, and the numbers of each column.
+/// The selected rows of a block, with each column's values.
 #[derive(Debug)]
 pub struct Rows<'a> {
     /// The block's first row.
     pub first_row: usize,
-    /// The wanted rows, counted from the first.
+    /// The selected rows, relative to `first_row`.
     pub picked: &'a [u16],
-    /// For each column the numbers of all rows; those that are not wanted mean nothing.
+    /// The values of each column; unspecified for unselected rows.
     pub columns: &'a [Values],
 }
 
-/// Goes through the wanted rows of some columns.
+/// A scan over the selected rows of several columns.
 #[derive(Debug)]
 pub struct Beside {
     columns: Vec<Option<Arc<AttributeIndex>>>,
@@ -31,7 +31,7 @@ pub struct Beside {
 }
 
 impl Beside {
-    /// Begins with columns of single values; one that the segment does not have is `None`, which reads as missing.
+    /// Creates a scan over scalar columns. A column the segment lacks is `None` and reads as missing.
     pub fn new(columns: Vec<Option<Arc<AttributeIndex>>>, rows: Arc<RowMask>) -> Self {
         Self {
             values: columns.iter().map(|_| Values::default()).collect(),
@@ -42,8 +42,7 @@ impl Beside {
         }
     }
 
-    /// Hands over the blocks whose bytes are there, in the order of the rows; whether that was all. Errors: of the
-    /// reading; what `each` gives.
+    /// Calls `each` for the loaded blocks in row order; returns whether the scan is complete. Errors: from reading or `each`.
     pub fn go_on(
         &mut self,
         pages: &mut Pages,
@@ -116,13 +115,13 @@ fn column_of(index: &Option<Arc<AttributeIndex>>) -> Option<&Column> {
     index.as_ref().and_then(|index| index.column.as_ref())
 }
 
-/// Whether a mask has any of these rows; they begin a word.
+/// Whether the mask selects any row in the range. `first` must be word-aligned.
 pub(super) fn any(rows: &RowMask, first: usize, count: usize) -> bool {
     let words = rows.words().iter().skip(first / 64).take(count / 64);
     words.into_iter().any(|word| *word != 0)
 }
 
-/// The part of a mask that is of the block with this first row.
+/// The mask words of the block that starts at `first_row`.
 pub(super) fn words_of(rows: &RowMask, first_row: usize) -> [u64; BLOCK_ROWS / 64] {
     let mut words = [0; BLOCK_ROWS / 64];
     let part = rows.words().iter().skip(first_row / 64);

@@ -1,4 +1,4 @@
-//! The numbers of 1,024 rows: selected, read all together or one by one.
+//! A column block of 1,024 rows: range selection, bulk decoding and random access.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -10,17 +10,17 @@ use super::pages::Pages;
 use super::zone::{Missing, Zone};
 use crate::error::{Error, Result};
 
-/// The numbers of a block, row by row.
+/// The decoded values of a block, in row order.
 #[derive(Debug, Clone)]
 pub struct Values {
-    /// Numbers; of rows without a value and beyond the last row they mean nothing.
+    /// Values; unspecified for missing rows and past the last row.
     pub numbers: Box<[u64; BLOCK_ROWS]>,
-    /// Bit r is set where row r has a value.
+    /// Bit r is set if row r has a value.
     pub present: [u64; WORDS],
 }
 
 impl Values {
-    /// The number of a row of the block; `None` if it has no value, or is none of the block.
+    /// The value at `row`; `None` if it is missing or out of range.
     pub fn get(&self, row: usize) -> Option<u64> {
         let is_present = self.present.get(row / 64)? >> (row % 64) & 1 == 1;
         self.numbers.get(row).copied().filter(|_| is_present)
@@ -50,27 +50,27 @@ impl Default for Values {
     }
 }
 
-/// A block whose bytes are there.
+/// A loaded block.
 #[derive(Debug, Clone)]
 pub struct Block<'a> {
     pub(super) zone: Zone,
-    /// Its first row.
+    /// The first row.
     pub first_row: usize,
-    /// Its number of rows.
+    /// The row count.
     pub rows: usize,
     pub(super) place: Range<u64>,
     pub(super) pages: &'a Pages,
 }
 
 impl Block<'_> {
-    /// The least and the largest number; `None` where no row has a value.
+    /// The minimum and maximum; `None` if all values are missing.
     pub fn ends(&self) -> Option<(u64, u64)> {
         self.zone
             .has_values()
             .then_some((self.zone.min, self.zone.max))
     }
 
-    /// What is known of it without its numbers.
+    /// The statistics available without decoding.
     pub(super) fn known(&self) -> GroupEnds {
         GroupEnds {
             ends: self.ends(),
@@ -88,7 +88,7 @@ impl Block<'_> {
         words
     }
 
-    /// Finds the rows whose number is in `low..=high`; with `missing` those without a value too.
+    /// Selects the rows with a value in `low..=high`, plus missing rows if `missing` is set.
     pub fn select(&self, low: u64, high: u64, missing: bool) -> Result<[u64; WORDS]> {
         let zone = &self.zone;
         let overlaps = zone.has_values() && low <= zone.max && high >= zone.min && low <= high;
@@ -110,7 +110,7 @@ impl Block<'_> {
         let bytes = self.bytes()?;
         let packed = self.packed(&bytes)?;
         let mut hits = [0_u8; BLOCK];
-        // Codes from `first` on, `more` of them beyond it; no code where the range is beside the block.
+        // Matching codes are `first..=first + more`; none match if the range does not overlap the block.
         let (first, more) = match overlaps {
             true => {
                 let (low, high) = (low.max(zone.min), high.min(zone.max));
@@ -121,7 +121,7 @@ impl Block<'_> {
         if zone.width <= 32 {
             let mut codes = [0; BLOCK];
             pack::unpack_narrow(packed, zone.width, &mut codes).ok_or_else(|| self.cut(packed))?;
-            // Beyond 32 bits there is no code.
+            // Codes fit in 32 bits here.
             let first = u32::try_from(first).unwrap_or(u32::MAX);
             let more = if overlaps { more as u32 } else { 0 };
             let zero_too = missing && zone.missing == Missing::Zero;
@@ -154,7 +154,7 @@ impl Block<'_> {
         Ok(found)
     }
 
-    /// Reads all numbers.
+    /// Decodes all values.
     pub fn read(&self, into: &mut Values) -> Result<()> {
         let zone = &self.zone;
         let bytes = self.bytes()?;
@@ -185,7 +185,7 @@ impl Block<'_> {
         Ok(())
     }
 
-    /// Reads the numbers of the rows of a bitmap, each with its row in the block.
+    /// Calls `each` with the block-relative row and the value of every row in the bitmap.
     pub fn read_rows(
         &self,
         rows: &[u64; WORDS],

@@ -1,5 +1,5 @@
-//! Rows to the index of an attribute. One attribute at a time: memory is about 12 bytes a value and 24 a distinct one,
-//! beside what is written.
+//! Attribute index builder. Builds one attribute at a time, using about 12 bytes per value and 24 per distinct value on top of
+//! the output.
 
 use arrow::array::{Array, ArrayRef, AsArray, RecordBatch};
 
@@ -12,19 +12,19 @@ use crate::error::{Error, Result};
 use crate::rows::{self, ScalarColumn};
 use crate::types::{AttrId, AttributeType, RowMap};
 
-/// An index that was made: its sections, to be written one after the other, and its directory.
+/// A newly built index: its directory and its sections, to be written consecutively.
 #[derive(Debug, Clone)]
 pub struct AttributeDraft {
-    /// The sections and their bytes, in the order in which the directory expects them.
+    /// The sections and their bytes, in directory order.
     pub sections: Vec<(Section, Vec<u8>)>,
     /// The directory.
     pub index: AttributeIndex,
 }
 
-/// Makes the index of an attribute of type `kind` over the rows of `chunks`; its sections begin at `start` of the file.
-/// `None` for a type that has none.
+/// Builds the index of an attribute over `chunks`, with sections starting at file offset `start`. Returns `None` if the type is
+/// not indexable.
 ///
-/// Errors: `Internal` for more values than an index can number.
+/// Errors: `Internal` if the value count overflows `u32`.
 pub fn build(
     chunks: &[RecordBatch],
     attr: AttrId,
@@ -104,7 +104,7 @@ fn counted(count: usize) -> Result<u32> {
     u32::try_from(count).map_err(|_| Error::internal("an index has more values than it can number"))
 }
 
-/// The column of an attribute in each chunk; `None` where all its values are missing.
+/// The column of an attribute in each chunk; `None` if all its values are missing.
 pub(super) struct Chunks<'a> {
     columns: Vec<(usize, Option<&'a ArrayRef>)>,
     pub(super) n_rows: usize,
@@ -146,8 +146,8 @@ impl<'a> Chunks<'a> {
         }
     }
 
-    /// Hands over, for each row in order, the column with its values and which of its slots are the row's: one or none,
-    /// or the elements of its list.
+    /// Calls `each` for every row in order, with its value column and slot range: zero or one slot for a scalar, the elements
+    /// for a list.
     pub(super) fn each_row(
         &self,
         mut each: impl FnMut(usize, Option<ScalarColumn<'a>>, std::ops::Range<usize>) -> Result<()>,
@@ -183,16 +183,16 @@ impl<'a> Chunks<'a> {
     }
 }
 
-/// No value: rows without one, in the list of numbers of values.
+/// The term id of rows without a value.
 const NONE: u32 = u32::MAX;
 
-/// Distinct values and which rows have them.
+/// Distinct terms and the rows that contain them.
 struct Terms<'a> {
-    /// Keys, ascending, with their numbers.
+    /// Sorted keys with their term ids.
     keys: Vec<(Key<'a>, u32)>,
-    /// The number of the value of each slot.
+    /// The term id of each slot.
     numbers: Vec<u32>,
-    /// Where the slots of each row end; `None` where each row has one.
+    /// The end offset of each row's slots; `None` if every row has exactly one.
     ends: Option<Vec<u32>>,
 }
 
@@ -248,7 +248,7 @@ impl<'a> Terms<'a> {
         })
     }
 
-    /// The place of each value in order, by its number.
+    /// Maps term ids to ordinals.
     fn ranks(&self) -> Vec<u32> {
         let mut ranks = vec![0; self.keys.len()];
         for (rank, (_, number)) in self.keys.iter().enumerate() {
@@ -259,16 +259,16 @@ impl<'a> Terms<'a> {
         ranks
     }
 
-    /// For each slot the place of its value.
+    /// The ordinal of each slot's value.
     fn ordinals(&self) -> impl Iterator<Item = Option<u64>> + '_ {
         let ranks = self.ranks();
         let numbers = self.numbers.iter();
         numbers.map(move |number| ranks.get(*number as usize).map(|rank| u64::from(*rank)))
     }
 
-    /// Hands over each value in order with its rows, ascending, each once.
+    /// Calls `each` for every term in order, with its sorted, distinct rows.
     fn each(&self, mut each: impl FnMut(&[u8], &[u32]) -> Result<()>) -> Result<()> {
-        // Rows sorted by the numbers of their values, by counting.
+        // Counting sort of the rows by term id.
         let mut starts = vec![0_u32; self.keys.len() + 1];
         for number in &self.numbers {
             if let Some(count) = starts

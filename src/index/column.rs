@@ -1,8 +1,8 @@
-//! A column of numbers in row order: blocks of 1,024 rows, each with its least number taken off and packed in as few
-//! bits as that leaves (frame of reference), behind the zones of the 16 blocks of a group.
+//! A numeric column in row order. Blocks of 1,024 rows are frame-of-reference encoded and bit-packed; each group of 16 blocks
+//! starts with their zone maps.
 //!
-//! A group is what is read at once. The directory keeps the least and the largest number of each group, so that groups
-//! which a range rules out, or takes whole, are not read at all.
+//! A group is the unit of IO. The directory stores each group's minimum and maximum, so groups that a range excludes or fully
+//! covers are never read.
 
 use std::ops::Range;
 
@@ -13,22 +13,22 @@ use super::pages::Pages;
 use super::zone::{Missing, Zone, ends};
 use crate::error::Result;
 
-/// Rows of a block.
+/// Rows per block.
 pub const BLOCK_ROWS: usize = BLOCK;
-/// Blocks of a group.
+/// Blocks per group.
 const GROUP_BLOCKS: usize = 16;
-/// Rows of a group.
+/// Rows per group.
 pub const GROUP_ROWS: usize = BLOCK_ROWS * GROUP_BLOCKS;
-/// Words of a block's bitmap.
+/// Words per block bitmap.
 pub(super) const WORDS: usize = BLOCK_ROWS / 64;
-/// Bytes of a zone.
+/// Encoded size of a zone.
 const ZONE_BYTES: usize = 18;
-/// Where fewer rows than one in so many are wanted, they are read one by one.
+/// Rows are decoded individually if fewer than one in this many are selected.
 pub(super) const SPARSE_ONE_IN: usize = 16;
 /// Bytes of the bitmap of missing rows.
 pub(super) const MISSING_BYTES: usize = WORDS * 8;
 
-/// Writes a column, number by number; memory is one group beside what was written.
+/// A streaming column writer. Buffers one group on top of the output.
 #[derive(Debug, Default)]
 pub(super) struct ColumnWriter {
     bytes: Vec<u8>,
@@ -81,7 +81,7 @@ impl ColumnWriter {
         self.pending.clear();
     }
 
-    /// Gives the bytes and, for a section that begins at `start`, the directory.
+    /// Returns the bytes and the directory, for a section at file offset `start`.
     pub(super) fn finish(mut self, start: u64) -> (Vec<u8>, Column) {
         if !self.pending.is_empty() {
             self.close_group();
@@ -96,22 +96,22 @@ impl ColumnWriter {
     }
 }
 
-/// A group of blocks as the directory knows it.
+/// The directory entry of a block group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Group {
-    /// Where it begins in the section.
+    /// Offset within the section.
     offset: u64,
     min: u64,
     max: u64,
     has_missing: bool,
 }
 
-/// What the directory says of a group of blocks.
+/// Statistics of a block group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct GroupEnds {
-    /// The least and the largest number; `None` where no row has a value.
+    /// The minimum and maximum; `None` if all values are missing.
     pub ends: Option<(u64, u64)>,
-    /// Whether a row has none.
+    /// Whether any value is missing.
     pub has_missing: bool,
 }
 
@@ -124,12 +124,12 @@ pub struct Column {
 }
 
 impl Column {
-    /// Rows, those without a value included.
+    /// The row count, including rows without a value.
     pub fn rows(&self) -> usize {
         self.rows
     }
 
-    /// Groups of [`GROUP_ROWS`] rows; the last may have fewer.
+    /// The number of groups of [`GROUP_ROWS`] rows; the last may be shorter.
     pub fn n_groups(&self) -> usize {
         self.groups.len()
     }
@@ -139,7 +139,7 @@ impl Column {
         self.section.end - self.section.start
     }
 
-    /// What is known of a group without reading it; of none nothing.
+    /// A group's statistics from the directory; empty if `group` is out of range.
     pub fn ends(&self, group: usize) -> GroupEnds {
         match self.groups.get(group) {
             None => GroupEnds {
@@ -153,7 +153,7 @@ impl Column {
         }
     }
 
-    /// Where a group lies in the file.
+    /// The file range of a group.
     pub fn range(&self, group: usize) -> Range<u64> {
         let at = |group: usize| {
             let offset = self
@@ -171,7 +171,7 @@ impl Column {
         at(group)..at(group + 1)
     }
 
-    /// Reads the blocks of a group whose bytes are there. Errors: `Corrupted`; of `Pages`.
+    /// Parses the blocks of a loaded group. Errors: `Corrupted`; from `Pages`.
     pub fn blocks<'a>(&self, group: usize, pages: &'a Pages) -> Result<Vec<Block<'a>>> {
         let rows = self.group_rows(group);
         let range = self.range(group);
@@ -212,7 +212,7 @@ impl Column {
         }
     }
 
-    /// Decodes the directory of a column of so many rows in a section. Errors: `Corrupted`.
+    /// Decodes the directory of a column of `rows` rows stored in `section`. Errors: `Corrupted`.
     pub(super) fn decode(reader: &mut Reader<'_>, rows: u32, section: Range<u64>) -> Result<Self> {
         let rows = rows as usize;
         let mut groups = Vec::with_capacity(rows.div_ceil(GROUP_ROWS));

@@ -1,10 +1,10 @@
-//! Small numbers in few bytes, and reading them from bytes that may be damaged.
+//! Varints, and a bounds-checked reader for possibly corrupt bytes.
 
 use std::fmt::Display;
 
 use crate::error::{Error, Result};
 
-/// Appends a number in 7 bits a byte, lowest first; the last byte has its high bit clear (LEB128).
+/// Appends a LEB128 varint: 7 bits per byte, lowest first, high bit clear on the last byte.
 pub(super) fn put_varint(out: &mut Vec<u8>, mut number: u64) {
     while number >= 0x80 {
         out.push(number as u8 | 0x80);
@@ -13,14 +13,14 @@ pub(super) fn put_varint(out: &mut Vec<u8>, mut number: u64) {
     out.push(number as u8);
 }
 
-/// Says that an attribute's index is not what it must be.
+/// Builds the error for a corrupt attribute index.
 pub(super) fn corrupt(what: &str, expected: impl Display, found: impl Display) -> Error {
     Error::corrupted(format!(
         "attribute index: {what}: expected {expected}, found {found}"
     ))
 }
 
-/// Reads bytes from the front; every read past their end is an error.
+/// A sequential byte reader; reading past the end is an error.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Reader<'a> {
     what: &'static str,
@@ -83,13 +83,13 @@ impl<'a> Reader<'a> {
         Err(corrupt(self.what, "a number of 64 bits", "a longer one"))
     }
 
-    /// A varint that counts things in memory.
+    /// Reads a varint as a `usize`.
     pub(super) fn count(&mut self) -> Result<usize> {
         let number = self.varint()?;
         usize::try_from(number).map_err(|_| corrupt(self.what, "a count", number))
     }
 
-    /// Errors: `Corrupted` if there is more.
+    /// Errors: `Corrupted` if there are trailing bytes.
     pub(super) fn end(self) -> Result<()> {
         match self.rest.is_empty() {
             true => Ok(()),

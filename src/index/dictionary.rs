@@ -1,8 +1,7 @@
-//! The distinct values of an attribute in order, with how many rows have each and where they are listed.
+//! The term dictionary: an attribute's sorted distinct values, each with its row count and posting list.
 //!
-//! Entries lie in blocks of about 16 KiB: a key shares the start of the one before it (front coding) except at each
-//! 16th, where reading can begin. The directory keeps, for each block, a short text that separates it from the block
-//! before it.
+//! Entries are front-coded in blocks of about 16 KiB, with a restart point at every 16th key. For each block the directory
+//! stores a short key that separates it from the previous block.
 
 mod write;
 
@@ -15,24 +14,24 @@ use crate::error::Result;
 
 pub(super) use write::DictionaryWriter;
 
-/// A block is closed before it would pass this, if it has an entry.
+/// A non-empty block is closed before it would exceed this size.
 const BLOCK_BYTES: usize = 16 << 10;
-/// Entries from one whole key to the next.
+/// Entries between restart points.
 const RESTART: usize = 16;
-/// Bytes of a restart: where its entry begins, where the next stored list does.
+/// Size of a restart point: the offsets of its entry and of the next stored list.
 const RESTART_BYTES: usize = 8;
 const WHAT: &str = "dictionary";
 
-/// Where a block lies and what it begins with.
+/// The directory entry of a block.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Place {
-    /// Not above the first key of the block, above the last key of the one before.
+    /// At most the block's first key, and greater than the previous block's last key.
     separator: Box<[u8]>,
-    /// In the section of entries.
+    /// Offset within the entries section.
     offset: u64,
-    /// The number of its first value.
+    /// The ordinal of the first value.
     ordinal: u32,
-    /// Where the lists of its values begin in the section of lists.
+    /// Offset of the block's posting lists within the lists section.
     lists: u64,
 }
 
@@ -40,12 +39,12 @@ fn shared_bytes(a: &[u8], b: &[u8]) -> usize {
     a.iter().zip(b).take_while(|(a, b)| a == b).count()
 }
 
-/// Which keys to look at.
+/// A half-open key range.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct KeyRange {
-    /// The least.
+    /// Inclusive lower bound.
     pub(super) from: Vec<u8>,
-    /// The first beyond the last; `None` for no end.
+    /// Exclusive upper bound; `None` if unbounded.
     pub(super) until: Option<Vec<u8>>,
 }
 
@@ -57,10 +56,10 @@ impl KeyRange {
         }
     }
 
-    /// All keys that begin so.
+    /// All keys that start with `prefix`.
     pub(super) fn prefix(prefix: &[u8]) -> Self {
         let mut until = prefix.to_vec();
-        // The last byte that can be raised is; what is behind it goes.
+        // Increment the last byte below 0xff and drop everything after it.
         while until.pop_if(|last| *last == u8::MAX).is_some() {}
         let until = until.pop().map(|last| {
             until.push(last + 1);
@@ -77,24 +76,24 @@ impl KeyRange {
     }
 }
 
-/// The rows of a value: few lie with it, the others in the section of lists.
+/// A value's posting list: inline if short, otherwise in the lists section.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum List<'a> {
     Inline(&'a [u8]),
     Stored(ListForm, Range<u64>),
 }
 
-/// A value of a dictionary.
+/// A dictionary entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Entry<'a> {
-    /// Its place among all values.
+    /// The value's position in sort order.
     pub(super) ordinal: u32,
-    /// How many rows have it.
+    /// The number of rows with this value.
     pub(super) count: u32,
     pub(super) list: List<'a>,
 }
 
-/// Stored rows of a value, to be read.
+/// A reference to a stored posting list.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct StoredList {
     pub(super) form: ListForm,
@@ -103,7 +102,7 @@ pub(super) struct StoredList {
 }
 
 impl StoredList {
-    /// Adds its rows. Errors: `Corrupted`; of `Pages`.
+    /// Adds its rows. Errors: `Corrupted`; from `Pages`.
     pub(super) fn add(&self, pages: &Pages, rows: &mut Rows<'_>) -> Result<()> {
         let bytes = pages.get(self.range.clone())?;
         postings::add(self.form, &bytes, self.count, rows)
@@ -120,12 +119,12 @@ pub struct Dictionary {
 }
 
 impl Dictionary {
-    /// Distinct values.
+    /// The number of distinct values.
     pub fn n_values(&self) -> u32 {
         self.n_values
     }
 
-    /// The blocks that may have keys of a range.
+    /// The blocks that may contain keys in the range.
     pub(super) fn blocks(&self, keys: &KeyRange) -> Range<usize> {
         let from = self
             .places
@@ -140,7 +139,7 @@ impl Dictionary {
         from..until.max(from)
     }
 
-    /// The block that may have the key.
+    /// The block that may contain `key`.
     pub(super) fn block_of(&self, key: &[u8]) -> Option<usize> {
         let after = self
             .places
@@ -148,7 +147,7 @@ impl Dictionary {
         after.checked_sub(1)
     }
 
-    /// The block of the value with this number.
+    /// The block that contains `ordinal`.
     pub(super) fn block_of_ordinal(&self, ordinal: u32) -> Option<usize> {
         let after = self
             .places
@@ -156,7 +155,7 @@ impl Dictionary {
         after.checked_sub(1)
     }
 
-    /// Where a block lies in the file.
+    /// The file range of a block.
     pub(super) fn range(&self, block: usize) -> Range<u64> {
         let at = |block: usize| {
             let place = self.places.get(block);
@@ -165,7 +164,7 @@ impl Dictionary {
         at(block)..at(block + 1)
     }
 
-    /// Bytes of the lists of some blocks.
+    /// The size in bytes of the posting lists of `blocks`.
     pub(super) fn list_bytes(&self, blocks: &Range<usize>) -> u64 {
         let at = |block: usize| {
             let place = self.places.get(block);
@@ -174,8 +173,8 @@ impl Dictionary {
         at(blocks.end).saturating_sub(at(blocks.start))
     }
 
-    /// Hands `each` the entries of a block that are in a range, in order, until it says stop. Errors: `Corrupted`; of
-    /// `Pages`; what `each` gives.
+    /// Calls `each` in order for a block's entries within `keys`, until it returns `false`.
+    /// Errors: `Corrupted`; from `Pages`; from `each`.
     pub(super) fn walk(
         &self,
         block: usize,
@@ -186,7 +185,7 @@ impl Dictionary {
         self.walk_in(block, keys, &pages.get(self.range(block))?, each)
     }
 
-    /// The same with the bytes of the block. Errors: `Corrupted`; what `each` gives.
+    /// Like `walk`, given the block's bytes. Errors: `Corrupted`; from `each`.
     pub(super) fn walk_in(
         &self,
         block: usize,
@@ -207,7 +206,7 @@ impl Dictionary {
         })
     }
 
-    /// Hands `each` the key of a value. Errors: `Corrupted`, also where there is no such value; of `Pages`.
+    /// Calls `each` with the key at `ordinal`. Errors: `Corrupted`, including for an unknown ordinal; from `Pages`.
     pub(super) fn key_of(
         &self,
         ordinal: u32,
@@ -236,7 +235,7 @@ impl Dictionary {
         }
     }
 
-    /// How many values are below a key, whose block is there. Errors: `Corrupted`; of `Pages`.
+    /// Counts the values less than `key`, whose block must be loaded. Errors: `Corrupted`; from `Pages`.
     pub(super) fn count_below(&self, key: &[u8], pages: &Pages) -> Result<u32> {
         let Some(block) = self.block_of(key) else {
             return Ok(0);
@@ -371,13 +370,13 @@ impl Dictionary {
     }
 }
 
-/// A block whose bytes are there.
+/// A loaded block.
 struct ParsedBlock<'a> {
     place: &'a Place,
     count: usize,
     entries: &'a [u8],
     restarts: &'a [[u8; RESTART_BYTES]],
-    /// Where its lists lie in the file.
+    /// The file range of the block's posting lists.
     lists: Range<u64>,
 }
 
@@ -389,7 +388,7 @@ impl<'a> ParsedBlock<'a> {
         Ok((entry, u64::from(u32::from_le_bytes([e, f, g, h]))))
     }
 
-    /// The last group of entries whose first key is not above `key`.
+    /// The last restart group whose first key is at most `key`.
     fn group_of(&self, key: &[u8]) -> Result<usize> {
         let (mut low, mut high) = (0, self.restarts.len());
         while high - low > 1 {
@@ -406,7 +405,7 @@ impl<'a> ParsedBlock<'a> {
         Ok(low)
     }
 
-    /// Hands `each` the entries from a group on, until it says stop.
+    /// Calls `each` for the entries from `group` onwards, until it returns `false`.
     fn walk(
         &self,
         group: usize,
@@ -456,7 +455,7 @@ impl<'a> ParsedBlock<'a> {
                 list_start = end;
                 List::Stored(form, range)
             };
-            // No more than the values of the dictionary, which are counted in u32.
+            // Bounded by the dictionary's value count, a u32.
             let ordinal = self.place.ordinal + number as u32;
             let entry = Entry {
                 ordinal,

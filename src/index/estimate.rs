@@ -1,4 +1,4 @@
-//! What a filter will match and read, guessed from directories: nothing is read for it, and nothing but cost may depend on it.
+//! Filter selectivity and IO estimates, from directories alone. Estimates may affect cost, never results.
 
 use std::collections::BTreeSet;
 
@@ -10,23 +10,23 @@ use super::select::Lookup;
 use crate::filter::{self, BoundFilter, Verdict};
 use crate::types::{ScalarType, Stats, order_bits};
 
-/// The share of rows that a leaf matches of which nothing is known.
+/// Default selectivity of a leaf without statistics.
 const UNKNOWN: f64 = 0.3;
-/// The share of keys that fit a pattern, of those with its prefix.
+/// Assumed selectivity of a pattern among the keys with its prefix.
 const FITS: f64 = 0.25;
 
-/// A guess.
+/// The estimated selectivity and cost of a filter.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Estimate {
-    /// The share of rows that match, 0 to 1.
+    /// Selectivity, 0 to 1.
     pub share: f64,
-    /// Bytes of indexes to read.
+    /// Index bytes to read.
     pub bytes: u64,
 }
 
 impl Estimate {
     fn of(share: f64, bytes: u64) -> Self {
-        // NaN comes of ranges that make no sense.
+        // Degenerate ranges produce NaN.
         let share = if share.is_nan() { UNKNOWN } else { share };
         Self {
             share: share.clamp(0.0, 1.0),
@@ -35,7 +35,7 @@ impl Estimate {
     }
 }
 
-/// Guesses what a filter matches and reads.
+/// Estimates a filter's selectivity and the bytes it reads.
 pub fn estimate(filter: &BoundFilter, stats: &Stats, lookup: Lookup<'_>) -> Estimate {
     match filter::prune(filter, stats) {
         Verdict::Always => return Estimate::of(1.0, 0),
@@ -88,7 +88,7 @@ fn of_rule(index: &AttributeIndex, rule: &Rule) -> Estimate {
             let within = all.map(|(low, high)| of_range(column, index.kind, (*low, *high)));
             let bytes = within.map_or(0, |within| within.bytes);
             let span = all.map_or(0, |(low, high)| high - low);
-            // As if the numbers of the column lay as close as they can, but no closer than one a row.
+            // Assume the column's values are dense, and that each operand matches at least one row.
             let share = numbers.len() as f64 / (span as f64 + 1.0).max(1.0);
             let share = within.map_or(0.0, |within| within.share * share);
             Estimate::of(share.max(numbers.len() as f64 / n_rows), bytes)
@@ -126,7 +126,7 @@ fn of_rule(index: &AttributeIndex, rule: &Rule) -> Estimate {
 }
 
 fn of_range(column: &Column, kind: ScalarType, (low, high): (u64, u64)) -> Estimate {
-    // How much lies from one number to another, both included.
+    // The width of an inclusive range.
     let width = |from: u64, until: u64| match kind {
         ScalarType::Float => order_bits::to_float(until) - order_bits::to_float(from),
         _ => (until - from) as f64 + 1.0,
@@ -167,7 +167,7 @@ fn of_keys(
     let share = match (has_pattern, *range == KeyRange::all()) {
         (true, _) => FITS * blocks.len() as f64 / all as f64,
         (false, true) => 1.0,
-        // Of the blocks at the ends about a half.
+        // Assume the boundary blocks are about half covered.
         (false, false) => (blocks.len() as f64 - 0.5) / all as f64,
     };
     let entries = dictionary.range(blocks.end).start - dictionary.range(blocks.start).start;

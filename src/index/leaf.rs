@@ -1,4 +1,4 @@
-//! One leaf of a filter, answered from one index in rounds.
+//! Evaluates one filter leaf against one index, in rounds.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -15,22 +15,22 @@ use super::sieve::Sieve;
 use crate::error::{Error, Result};
 use crate::filter::RowMask;
 
-/// Numbers of a set that are looked for one after the other in a block; of more, each row's number is looked up.
+/// Largest set evaluated with one block scan per member; larger sets use one lookup per row.
 const SCANS_MAX: usize = 4;
 
-/// A leaf and how far it is.
+/// The evaluation state of a leaf.
 #[derive(Debug)]
 pub(super) struct Leaf {
     index: Arc<AttributeIndex>,
     rule: Rule,
-    /// Of the numbers of a set, where those are many.
+    /// Prefilter for large number sets.
     sieve: Option<Sieve>,
     words: Vec<u64>,
-    /// What of the column, the dictionary or the keys comes next.
+    /// The next column group, dictionary block or key.
     next: usize,
-    /// Lists that were found and are still to be read.
+    /// Posting lists located but not yet read.
     lists: VecDeque<StoredList>,
-    /// Whether rows without a value are in.
+    /// Whether the missing rows have been added.
     missing_done: bool,
 }
 
@@ -51,7 +51,7 @@ impl Leaf {
         }
     }
 
-    /// Goes on as far as the bytes that are there take it; the rows once they are known.
+    /// Advances as far as the loaded bytes allow; returns the matching rows when done.
     pub(super) fn step(&mut self, pages: &mut Pages) -> Result<Option<RowMask>> {
         let n_rows = self.index.n_rows();
         self.words.resize(n_rows.div_ceil(64), 0);
@@ -92,7 +92,7 @@ impl Leaf {
         }
     }
 
-    /// Adds the rows without a value, if they match and the column has not told them; whether that is done.
+    /// Adds the missing rows if they match and no column scan covered them; returns whether that is done.
     fn read_missing(&mut self, pages: &mut Pages) -> Result<bool> {
         let wanted = match self.rule {
             Rule::Missing => true,
@@ -117,7 +117,7 @@ impl Leaf {
         Ok(true)
     }
 
-    /// Adds the rows of lists that were found; whether none is left.
+    /// Adds the rows of the pending posting lists; returns whether all were read.
     fn read_lists(&mut self, pages: &mut Pages) -> Result<bool> {
         while !self.lists.is_empty() {
             let mut bytes = 0;
@@ -139,7 +139,7 @@ impl Leaf {
         Ok(true)
     }
 
-    /// Goes through the next groups of the column.
+    /// Scans the next column groups.
     fn read_groups(&mut self, column: &Column, pages: &mut Pages) -> Result<Progress> {
         let mut groups: Vec<usize> = Vec::new();
         let mut bytes = 0;
@@ -183,7 +183,7 @@ impl Leaf {
         })
     }
 
-    /// Whether all rows of a group match, or none; `None` where it must be read.
+    /// Whether all rows of a group match, or none; `None` if it must be read.
     fn known(&self, column: &Column, group: usize) -> Option<bool> {
         let known = column.ends(group);
         let (none, all, missing) = match (&self.rule, known.ends) {
@@ -248,7 +248,7 @@ impl Leaf {
         Ok(found)
     }
 
-    /// Looks the next keys up.
+    /// Looks up the next keys.
     fn look_up(&mut self, dictionary: &Dictionary, pages: &mut Pages) -> Result<Progress> {
         let Rule::KeySet(keys) = &self.rule else {
             return Ok(Progress::Done);
@@ -287,7 +287,7 @@ impl Leaf {
         Ok(if done { Progress::Done } else { Progress::More })
     }
 
-    /// Adds the rows of the values of a block that are in a range and that `fits` takes.
+    /// Adds the rows of a block's values that are in `range` and satisfy `fits`.
     fn add_block(
         &mut self,
         dictionary: &Dictionary,
@@ -316,7 +316,7 @@ impl Leaf {
         })
     }
 
-    /// Goes through the next keys of a range, or finds which numbers of the column they are where reading that is less.
+    /// Scans the next keys of a range, or switches to the ordinal column if that reads fewer bytes.
     fn walk(
         &mut self,
         column: Option<&Column>,
@@ -364,7 +364,7 @@ impl Leaf {
         })
     }
 
-    /// Turns a range of keys into one of numbers of the column.
+    /// Converts a key range to an ordinal range over the column.
     fn by_column(
         &mut self,
         dictionary: &Dictionary,
@@ -385,7 +385,7 @@ impl Leaf {
             None => dictionary.n_values(),
             Some(until) => dictionary.count_below(until, pages)?,
         };
-        // No number is in a range whose end is below its start.
+        // An inverted range is empty.
         let (low, high) = match end.checked_sub(1).filter(|_| first < end) {
             Some(last) => (u64::from(first), u64::from(last)),
             None => (1, 0),
@@ -399,19 +399,19 @@ fn bytes_of(dictionary: &Dictionary, blocks: &Range<usize>) -> u64 {
     dictionary.range(blocks.end).start - dictionary.range(blocks.start).start
 }
 
-/// The numbers from `least` to `most`, of ascending ones.
+/// The part of sorted `numbers` within `least..=most`.
 fn within(numbers: &[u64], least: u64, most: u64) -> &[u64] {
     let from = numbers.partition_point(|number| *number < least);
     let until = numbers.partition_point(|number| *number <= most);
     numbers.get(from..until).unwrap_or_default()
 }
 
-/// How far a leaf is.
+/// The outcome of one evaluation step.
 enum Progress {
-    /// It needs bytes that were declared.
+    /// Blocked on requested bytes.
     Waits,
-    /// It can go on.
+    /// Ready to continue.
     More,
-    /// Nothing is left but lists.
+    /// Only posting lists remain to be read.
     Done,
 }

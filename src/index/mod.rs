@@ -1,12 +1,11 @@
-//! Attribute indexes: what an index file keeps of each filterable attribute, and how filters, orders and groups are
-//! answered from it without the documents.
+//! Attribute indexes: the structures stored for each filterable attribute, which serve filtering, sorting and grouping without
+//! reading documents.
 //!
-//! Owns: columns in row order, dictionaries of values, postings (which rows have a value), their encoding, their proof
-//! and the reading of any part. Nothing here reads files: callers learn which bytes are wanted, fetch them, and hand
-//! them in ([`Pages`]).
+//! Owns: columns, term dictionaries and posting lists, with their encoding, verification and partial reads. No IO happens here:
+//! callers fetch the requested byte ranges and pass them in ([`Pages`]).
 //!
-//! Must not know: IO, caches, which rows are deleted. Read `attribute.rs` first, then `select.rs`; the page is
-//! `docs/format/attributes.md`, the reasons are `docs/decisions/0005-attributes-have-sections-of-their-own.md`.
+//! Must not know: IO, caches, which rows are deleted. Read `attribute.rs` first, then `select.rs`. Format:
+//! `docs/format/attributes.md`. Rationale: `docs/decisions/0005-attributes-have-sections-of-their-own.md`.
 #![deny(clippy::unwrap_used, clippy::indexing_slicing)]
 
 mod attribute;

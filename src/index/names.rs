@@ -1,4 +1,4 @@
-//! Places in a dictionary to their values.
+//! Resolves dictionary ordinals to values.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use super::term;
 use crate::error::Result;
 use crate::types::Value;
 
-/// The values of some places in the dictionary of an attribute.
+/// A lookup of values by ordinal in an attribute's dictionary.
 #[derive(Debug)]
 pub struct Names {
     index: Arc<AttributeIndex>,
@@ -19,7 +19,7 @@ pub struct Names {
 }
 
 impl Names {
-    /// Begins to find the values of `ordinals`, ascending.
+    /// Creates a lookup of the sorted `ordinals`.
     pub fn new(index: Arc<AttributeIndex>, ordinals: Vec<u32>) -> Self {
         Self {
             found: Vec::with_capacity(ordinals.len()),

@@ -1,32 +1,32 @@
-//! 1,024 numbers in as few bits each as the largest needs, in lanes, so that a compiler can do many at once.
+//! Bit-packing of 1,024 integers, interleaved in lanes so that the compiler can vectorize it.
 //!
-//! Up to 32 bits: 32 lanes of u32, number i x 32 + lane is the i-th of its lane. Above: 16 lanes of u64. Word k of all
-//! lanes lies together, little-endian; each lane fills its words from the lowest bit on.
+//! Widths up to 32 bits use 32 lanes of u32, where value i x 32 + lane is the i-th of its lane; wider ones use 16 lanes of u64.
+//! Word k of all lanes is contiguous and little-endian; each lane fills its words from the lowest bit.
 #![allow(
     clippy::indexing_slicing,
     reason = "arrays of fixed sizes; bytes are cut into them first"
 )]
 
-/// Numbers of a block.
+/// Values per block.
 pub(super) const BLOCK: usize = 1_024;
 /// Bytes of one word of all lanes.
 const LINE: usize = 128;
-/// The widest that fits lanes of u32.
+/// Maximum bit width for u32 lanes.
 const NARROW_MAX: u32 = 32;
 
 type Line = [u8; LINE];
 
-/// The bits that a number needs.
+/// The bit width of `number`.
 pub(super) fn width_of(number: u64) -> u32 {
     64 - number.leading_zeros()
 }
 
-/// The bytes of a block.
+/// The size of a packed block.
 pub(super) fn packed_bytes(width: u32) -> usize {
     width as usize * LINE
 }
 
-/// Appends a block; no number needs more than `width` bits, at most 64.
+/// Appends a block. Every value must fit in `width` bits, at most 64.
 pub(super) fn pack(numbers: &[u64; BLOCK], width: u32, out: &mut Vec<u8>) {
     let start = out.len();
     out.resize(start + packed_bytes(width), 0);
@@ -36,7 +36,7 @@ pub(super) fn pack(numbers: &[u64; BLOCK], width: u32, out: &mut Vec<u8>) {
     for (at, number) in numbers.iter().enumerate() {
         let (turn, lane) = (at / lanes, at % lanes);
         let bit = turn as u32 * width;
-        // A number lies in one word or in two.
+        // A value spans one or two words.
         let spread = u128::from(*number) << (bit % word_bits);
         let words = spread.to_le_bytes();
         let first = (bit / word_bits) as usize;
@@ -56,7 +56,7 @@ fn lanes_of(width: u32) -> (usize, u32) {
     }
 }
 
-/// Unpacks a block of at most 32 bits; `None` if the bytes are not of one.
+/// Unpacks a block at most 32 bits wide; `None` if it is malformed.
 pub(super) fn unpack_narrow(bytes: &[u8], width: u32, out: &mut [u32; BLOCK]) -> Option<()> {
     if width == 0 || width > NARROW_MAX {
         out.fill(0);
@@ -87,7 +87,7 @@ pub(super) fn unpack_narrow(bytes: &[u8], width: u32, out: &mut [u32; BLOCK]) ->
     Some(())
 }
 
-/// Unpacks a block of any width; `None` if the bytes are not of one.
+/// Unpacks a block of any width; `None` if it is malformed.
 pub(super) fn unpack(bytes: &[u8], width: u32, out: &mut [u64; BLOCK]) -> Option<()> {
     if width <= NARROW_MAX {
         let mut narrow = [0; BLOCK];
@@ -118,7 +118,7 @@ pub(super) fn unpack(bytes: &[u8], width: u32, out: &mut [u64; BLOCK]) -> Option
     Some(())
 }
 
-/// Reads one number; `None` if the bytes are not of a block, or there is no such number.
+/// Unpacks one value; `None` if the block is malformed or `at` is out of range.
 pub(super) fn unpack_one(bytes: &[u8], width: u32, at: usize) -> Option<u64> {
     if width == 0 || at >= BLOCK {
         return (at < BLOCK).then_some(0);

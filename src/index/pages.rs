@@ -1,4 +1,4 @@
-//! Bytes of an index file that were asked for: declared first, fetched by the caller, then read.
+//! Sans-IO access to an index file: ranges are requested, fetched by the caller, then read.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -9,15 +9,15 @@ use bytes::Bytes;
 use crate::error::{Error, Result};
 use crate::types::limits::FILE_BLOCK_BYTES;
 
-/// What one part of work asks for in a round, bytes, about.
+/// Approximate bytes that one operator requests per round.
 pub(super) const WINDOW_BYTES: u64 = 8 << 20;
-/// What one round may ask for, bytes; one range may be larger.
+/// Byte budget of a round; a single range may exceed it.
 const ROUND_BYTES: u64 = 16 << 20;
 
-/// Blocks of a file in memory. Work that needs bytes goes in rounds: it declares ranges, and where some are not there
-/// yet the caller fetches them and runs it again.
+/// The loaded blocks of a file. Work proceeds in rounds: it requests ranges, and if any are not loaded the caller fetches them
+/// and resumes it.
 ///
-/// Only what was declared in the last round stays: memory is bounded by a round.
+/// Only the last round's blocks are retained, which bounds memory.
 #[derive(Debug, Default)]
 pub struct Pages {
     blocks: BTreeMap<u32, Bytes>,
@@ -26,7 +26,7 @@ pub struct Pages {
 }
 
 impl Pages {
-    /// Begins with nothing.
+    /// Creates an empty set.
     pub fn new() -> Self {
         Self::default()
     }
@@ -54,7 +54,7 @@ impl Pages {
         blocks.collect()
     }
 
-    /// Declares ranges and says whether all are there. Where the round is full, they are not declared.
+    /// Requests ranges and returns whether all are loaded. Requests nothing once the round's budget is spent.
     pub(super) fn want(&mut self, ranges: impl IntoIterator<Item = Range<u64>>) -> bool {
         if self.declared_bytes >= ROUND_BYTES {
             return false;
@@ -71,18 +71,18 @@ impl Pages {
         there
     }
 
-    /// Ends a round: the ranges that it declared, to be fetched.
+    /// Ends a round and returns the ranges to fetch.
     pub fn end_round(&mut self) -> Vec<Range<u64>> {
         self.declared_bytes = 0;
         std::mem::take(&mut self.declared)
     }
 
-    /// Takes what was fetched for the next round, blocks of [`FILE_BLOCK_BYTES`] by their number, and lets go of the rest.
+    /// Replaces the loaded blocks with those fetched for the next round, [`FILE_BLOCK_BYTES`] each, keyed by block number.
     pub fn feed(&mut self, blocks: BTreeMap<u32, Bytes>) {
         self.blocks = blocks;
     }
 
-    /// Gives declared bytes. Errors: `Internal` if they are not there, which is a fault of this program.
+    /// Returns requested bytes. Errors: `Internal` if they are not loaded, which is a bug.
     pub(super) fn get(&self, range: Range<u64>) -> Result<Cow<'_, [u8]>> {
         let mut touched = blocks_of(&range);
         let single = touched.end - touched.start <= 1;
@@ -105,13 +105,13 @@ impl Pages {
     }
 }
 
-/// Work over an index file that goes in rounds.
+/// A resumable computation over an index file, run in rounds.
 pub trait Work {
-    /// What it finds.
+    /// The result type.
     type Found;
 
-    /// Goes on as far as the bytes that are there take it; what was found, once it is. Else it has declared what it
-    /// needs. Errors: `Corrupted` where an index makes no sense; of `Pages`.
+    /// Advances as far as the loaded bytes allow. Returns the result, or `None` after requesting more ranges.
+    /// Errors: `Corrupted` for a malformed index; from `Pages`.
     fn go_on(&mut self, pages: &mut Pages) -> Result<Option<Self::Found>>;
 }
 

@@ -1,31 +1,30 @@
-//! Postings: the rows that have a value, ascending, as differences in varints or as the portable bytes of a roaring
-//! bitmap, whichever is shorter.
+//! Posting lists: the sorted rows that have a value, as delta varints or a portable roaring bitmap, whichever is shorter.
 
 use roaring::RoaringBitmap;
 
 use super::cursor::{Reader, corrupt, put_varint};
 use crate::error::{Error, Result};
 
-/// Lists of fewer rows lie in the dictionary.
+/// Lists shorter than this are inlined in the dictionary.
 pub(super) const INLINE_ROWS: usize = 16;
-/// Values of a container of a roaring bitmap that is a list at most.
+/// Maximum cardinality of a roaring array container.
 const LIST_MAX: usize = 4_096;
-/// Bytes of a container that is a bitmap.
+/// Size of a bitmap container.
 const BITMAP_BYTES: usize = 8_192;
-/// First bytes of a roaring bitmap without runs, and with.
+/// Roaring cookies, without and with run containers.
 const PLAIN: u32 = 12_346;
 const WITH_RUNS: u32 = 12_347;
-/// From so many containers on, a bitmap with runs has their offsets too.
+/// A bitmap with runs has an offset header if it has at least this many containers.
 const OFFSETS_FROM: usize = 4;
 
-/// How a list is written.
+/// The encoding of a posting list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum ListForm {
     Varints,
     Roaring,
 }
 
-/// Appends ascending rows as differences.
+/// Appends sorted rows as deltas.
 pub(super) fn put_varints(out: &mut Vec<u8>, rows: &[u32]) {
     let mut last = 0;
     for row in rows {
@@ -34,7 +33,7 @@ pub(super) fn put_varints(out: &mut Vec<u8>, rows: &[u32]) {
     }
 }
 
-/// Appends ascending rows in the shorter form, and says which. Errors: `Internal` if they do not ascend.
+/// Appends sorted rows in the shorter encoding and returns it. Errors: `Internal` if they are unsorted.
 pub(super) fn put(out: &mut Vec<u8>, rows: &[u32]) -> Result<ListForm> {
     let start = out.len();
     let bitmap = RoaringBitmap::from_sorted_iter(rows.iter().copied());
@@ -51,7 +50,7 @@ pub(super) fn put(out: &mut Vec<u8>, rows: &[u32]) -> Result<ListForm> {
     Ok(ListForm::Roaring)
 }
 
-/// A bitmap of rows that is being made.
+/// A row bitmap under construction.
 #[derive(Debug)]
 pub(super) struct Rows<'a> {
     pub(super) words: &'a mut [u64],
@@ -91,7 +90,7 @@ impl Rows<'_> {
         Ok(())
     }
 
-    /// Adds the bits of whole words from a row on that is the first of its word.
+    /// ORs in whole words, starting at the word-aligned row `first`.
     fn add_words(&mut self, first: usize, bytes: &[u8]) -> Result<()> {
         let mut rest = bytes
             .as_chunks::<8>()
@@ -124,12 +123,12 @@ fn beyond(n_rows: usize, row: usize) -> Error {
     corrupt("row of a value", format_args!("below {n_rows}"), row)
 }
 
-/// Adds the rows of a list of `count` in varints. Errors: `Corrupted`.
+/// Adds the `count` rows of a varint list. Errors: `Corrupted`.
 pub(super) fn add_varints(bytes: &[u8], count: u32, rows: &mut Rows<'_>) -> Result<()> {
     each_varint(bytes, count, |row| rows.add(row))
 }
 
-/// Hands over the rows of a list of `count` in varints. Errors: `Corrupted`; what `each` gives.
+/// Calls `each` for the `count` rows of a varint list. Errors: `Corrupted`; from `each`.
 pub(super) fn each_varint(
     bytes: &[u8],
     count: u32,
@@ -148,7 +147,7 @@ pub(super) fn each_varint(
     reader.end()
 }
 
-/// Adds the rows of a stored list of `count`. Errors: `Corrupted`.
+/// Adds the `count` rows of a stored list. Errors: `Corrupted`.
 pub(super) fn add(form: ListForm, bytes: &[u8], count: u32, rows: &mut Rows<'_>) -> Result<()> {
     match form {
         ListForm::Varints => add_varints(bytes, count, rows),
@@ -156,7 +155,7 @@ pub(super) fn add(form: ListForm, bytes: &[u8], count: u32, rows: &mut Rows<'_>)
     }
 }
 
-/// Walks the portable bytes of a roaring bitmap: decoding it into containers first takes many times as long.
+/// Reads a serialized roaring bitmap in place; deserializing it first is many times slower.
 fn add_roaring(bytes: &[u8], count: u32, rows: &mut Rows<'_>) -> Result<()> {
     const WHAT: &str = "roaring bitmap of a value";
     let mut reader = Reader::new(WHAT, bytes);

@@ -1,4 +1,4 @@
-//! Reads an index back and compares it with the rows it was made from.
+//! Verifies an index by reading it back and comparing it with its source rows.
 
 use arrow::array::RecordBatch;
 use xxhash_rust::xxh3::xxh3_64;
@@ -13,10 +13,9 @@ use super::term;
 use crate::error::{Error, Result};
 use crate::types::AttrId;
 
-/// Compares every number, every value and every list of an index with the rows.
+/// Verifies the column, dictionary and posting lists of an index against the rows.
 ///
-/// What the lists of a row's values say is compared by the sum of the values' hashes. Errors: `Internal` where they
-/// differ; of the reading.
+/// Posting lists are compared through a per-row sum of value hashes. Errors: `Internal` on a mismatch; from reading.
 pub fn prove(
     index: &AttributeIndex,
     chunks: &[RecordBatch],
@@ -32,7 +31,7 @@ pub fn prove(
     prove_missing(index, &columns, pages)
 }
 
-/// Compares which rows have which values; gives the hashes of the values in order.
+/// Verifies the posting lists; returns the value hashes by ordinal.
 fn prove_lists(index: &AttributeIndex, columns: &Chunks<'_>, pages: &Pages) -> Result<Vec<u64>> {
     let Some(dictionary) = &index.dictionary else {
         return Ok(Vec::new());
@@ -100,7 +99,7 @@ fn prove_lists(index: &AttributeIndex, columns: &Chunks<'_>, pages: &Pages) -> R
     Ok(hashes)
 }
 
-/// Compares the column, through the hashes of the dictionary where it has one.
+/// Verifies the column, through the dictionary's hashes if it holds ordinals.
 fn prove_column(
     index: &AttributeIndex,
     columns: &Chunks<'_>,

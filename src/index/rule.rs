@@ -1,4 +1,4 @@
-//! What a leaf of a filter asks of an index. The rules for missing values are those of `filter::eval`, to the letter.
+//! Translates filter leaves to index predicates. Missing values behave exactly as in `filter::eval`.
 
 use std::sync::Arc;
 
@@ -9,27 +9,27 @@ use super::term;
 use crate::filter::{BoundFilter, Comparison, Pattern, Target};
 use crate::types::{AttrId, ScalarType, Value};
 
-/// What decides whether a row matches a leaf.
+/// The evaluation method of a leaf.
 #[derive(Debug)]
 pub(super) enum Test {
-    /// Nothing: all rows do, or none.
+    /// All rows match, or none.
     Constant(bool),
-    /// An index.
+    /// A predicate on an index.
     Index(Arc<AttributeIndex>, Rule),
 }
 
-/// Which rows of an index match.
+/// An index predicate.
 #[derive(Debug)]
 pub(super) enum Rule {
-    /// Those without a value.
+    /// Rows without a value.
     Missing,
-    /// Those whose number in the column is in `low..=high`, and with `missing` those without.
+    /// Rows with a column value in `low..=high`, plus missing rows if `missing` is set.
     Numbers { low: u64, high: u64, missing: bool },
-    /// Those whose number in the column is one of these, ascending.
+    /// Rows with a column value in this sorted set.
     NumberSet(Vec<u64>),
-    /// Those that have one of these keys, ascending.
+    /// Rows with a key in this sorted set.
     KeySet(Vec<Vec<u8>>),
-    /// Those that have a key in the range, one that fits, and with `missing` those without a value.
+    /// Rows with a key in `range` that matches `pattern`, plus missing rows if `missing` is set.
     Keys {
         range: KeyRange,
         pattern: Option<Arc<Pattern>>,
@@ -37,7 +37,7 @@ pub(super) enum Rule {
     },
 }
 
-/// The attribute that a leaf looks at, and whether rows without a value match; `None` for ids, and for what is no leaf.
+/// The attribute a leaf tests, and whether missing rows match; `None` for ids and inner nodes.
 fn attribute_of(leaf: &BoundFilter) -> Option<(AttrId, bool)> {
     Some(match leaf {
         BoundFilter::Missing(attr) => (*attr, true),
@@ -59,20 +59,20 @@ fn attribute_of(leaf: &BoundFilter) -> Option<(AttrId, bool)> {
     })
 }
 
-/// Whether an index decides a leaf: whether [`of`] gives a test.
+/// Whether an index can evaluate a leaf, that is, whether [`of`] returns a test.
 pub(super) fn decides(leaf: &BoundFilter, lookup: Lookup<'_>) -> bool {
     match attribute_of(leaf).map(|(attr, _)| lookup(attr)) {
         None | Some(Indexed::Not) => false,
         Some(Indexed::Absent) => true,
         Some(Indexed::By(index)) => match leaf {
-            // Operands may be many: they are not made into keys for this.
+            // Avoid converting a possibly large operand set to keys.
             BoundFilter::In { members, .. } => term::is_of(index.kind, members),
             leaf => rule_of(leaf, &index).is_some(),
         },
     }
 }
 
-/// The test of a leaf; `None` where no index decides it.
+/// The test for a leaf; `None` if no index can evaluate it.
 pub(super) fn of(leaf: &BoundFilter, lookup: Lookup<'_>) -> Option<Test> {
     let (attr, absent) = attribute_of(leaf)?;
     match lookup(attr) {
@@ -131,7 +131,7 @@ fn numbers(
     missing: bool,
 ) -> Option<Rule> {
     let number = term::number_of(kind, operand)?;
-    // No number is in a range whose end is below its start.
+    // An inverted range is empty.
     const NONE: (u64, u64) = (1, 0);
     let (low, high) = match comparison {
         Comparison::Eq => (number, number),
@@ -145,7 +145,7 @@ fn numbers(
 
 fn keys(kind: ScalarType, comparison: Comparison, operand: &Value, missing: bool) -> Option<Rule> {
     let key = term::key_of(kind, operand)?;
-    // The first key behind it.
+    // The key's immediate successor.
     let next = [key.as_slice(), &[0]].concat();
     let (from, until) = match comparison {
         Comparison::Eq => return Some(Rule::KeySet(vec![key])),

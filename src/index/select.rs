@@ -1,8 +1,8 @@
-//! A filter to the rows of a segment that it matches, from indexes alone.
+//! Evaluates a filter over a segment using only its indexes.
 //!
-//! Work goes in rounds ([`Pages`]): each leaf goes on as far as the bytes that are there take it, and all of them
-//! declare together what they need next, so that a filter of many leaves takes as many waves as its slowest one: one
-//! for numbers, two for values of a dictionary. Leaves that are done are folded into their parent at once.
+//! Evaluation runs in rounds ([`Pages`]). Each leaf advances as far as the loaded bytes allow and their requests are batched,
+//! so a filter takes as many round trips as its slowest leaf: one for a column, two for a dictionary. Finished leaves are
+//! folded into their parent immediately.
 
 use std::fmt;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::error::Result;
 use crate::filter::{self, BoundFilter, Comparison, RowMask, Verdict};
 use crate::types::{AttrId, Stats, Value};
 
-/// What a segment has of an attribute.
+/// The index status of an attribute in a segment.
 #[derive(Debug, Clone)]
 pub enum Indexed {
     /// No row has a value.
@@ -26,10 +26,10 @@ pub enum Indexed {
     Not,
 }
 
-/// Where the indexes of a segment are found.
+/// Looks up a segment's index for an attribute.
 pub type Lookup<'a> = &'a dyn Fn(AttrId) -> Indexed;
 
-/// A filter that is being answered for one segment.
+/// An in-progress filter evaluation over one segment.
 #[derive(Debug)]
 pub struct Selection {
     root: Node,
@@ -39,19 +39,19 @@ pub struct Selection {
 enum Node {
     Known(RowMask),
     Leaf(Box<Leaf>),
-    /// What those that are done have in common, and the others.
+    /// The intersection of the finished children, and the pending ones.
     All(RowMask, Vec<Node>),
-    /// What any of those that are done has, and the others.
+    /// The union of the finished children, and the pending ones.
     Any(RowMask, Vec<Node>),
     Not(Box<Node>),
 }
 
-/// Where the answers to filters of a segment are found.
+/// The sources that can evaluate filter leaves for a segment.
 #[derive(Clone, Copy)]
 pub struct Sources<'a> {
-    /// What attributes have.
+    /// The attribute indexes.
     pub lookup: Lookup<'a>,
-    /// Whether the rows of a leaf are known from elsewhere, as those of ids are.
+    /// Whether a leaf's rows are precomputed, as for id filters.
     pub is_known: &'a dyn Fn(&BoundFilter) -> bool,
 }
 
@@ -61,7 +61,7 @@ impl fmt::Debug for Sources<'_> {
     }
 }
 
-/// Divides a filter into what indexes answer and what is left to be evaluated row by row: a row matches where both do.
+/// Splits a filter into an indexed part and a residual evaluated row by row. A row must match both.
 pub fn split(
     filter: &BoundFilter,
     sources: Sources<'_>,
@@ -95,7 +95,7 @@ fn divide(
                 divide(child, sources, by_index, by_rows);
             }
         }
-        // Rows whose list is the wanted one have each of its elements.
+        // An equal list must contain each element.
         BoundFilter::Compare {
             target: filter::Target::Attribute(attr),
             comparison: Comparison::Eq,
@@ -109,7 +109,7 @@ fn divide(
             by_index.extend(has_each.filter(|leaf| answers(leaf, sources)));
             by_rows.push(filter.clone());
         }
-        // Rows with a sequence of tokens have each of them.
+        // A phrase match must contain each token.
         BoundFilter::Tokens { attr, test } if !test.is_of_sets() => {
             let has_each = BoundFilter::Tokens {
                 attr: *attr,
@@ -122,7 +122,7 @@ fn divide(
     }
 }
 
-/// Whether indexes answer a whole filter.
+/// Whether indexes can evaluate the whole filter.
 fn answers(filter: &BoundFilter, sources: Sources<'_>) -> bool {
     match filter {
         BoundFilter::Constant(_) => true,
@@ -135,9 +135,8 @@ fn answers(filter: &BoundFilter, sources: Sources<'_>) -> bool {
 }
 
 impl Selection {
-    /// Begins to answer a filter that [`split`] found answerable, over a segment of `n_rows` rows. Leaves that `stats`
-    /// decide cost nothing.
-    /// `known` are leaves whose rows are known from elsewhere.
+    /// Starts evaluating the indexed part from [`split`] over `n_rows` rows. Leaves decided by `stats` cost nothing; `known`
+    /// holds the precomputed leaves.
     pub fn new(
         filter: &BoundFilter,
         n_rows: usize,
@@ -165,7 +164,7 @@ impl Work for Selection {
     }
 }
 
-/// The segment that a filter is answered over.
+/// The segment context for filter evaluation.
 struct Over<'a> {
     n_rows: usize,
     stats: &'a Stats,
@@ -199,14 +198,14 @@ impl Node {
                 None => match rule::of(leaf, over.lookup) {
                     Some(Test::Constant(matches)) => known(matches),
                     Some(Test::Index(index, rule)) => Self::Leaf(Box::new(Leaf::new(index, rule))),
-                    // `split` leaves none of them here.
+                    // Unreachable: `split` moves such leaves to the residual.
                     None => known(false),
                 },
             },
         }
     }
 
-    /// Goes on; the rows once they are known.
+    /// Advances; returns the matching rows when done.
     fn step(&mut self, pages: &mut Pages) -> Result<Option<RowMask>> {
         match self {
             Self::Known(rows) => Ok(Some(std::mem::replace(rows, RowMask::none(0)))),
@@ -235,8 +234,7 @@ impl Node {
     }
 }
 
-/// Lets each node go on, hands over the rows of those that are done, and forgets them; all, where `fold` says that the
-/// others do not matter.
+/// Advances each node, passing finished ones to `fold` and removing them. Short-circuits when `fold` returns `false`.
 fn fold(
     nodes: &mut Vec<Node>,
     pages: &mut Pages,

@@ -1,20 +1,20 @@
-//! A sieve of numbers: most that are not in a set are told apart by one bit.
+//! A single-hash Bloom filter over integers: one bit test rejects most non-members.
 
-/// Bits for each number of the set, at least: one of sixteen others passes, or fewer.
+/// Minimum bits per member, for a false positive rate of at most 1/16.
 const BITS_A_NUMBER: usize = 16;
-/// Bits at most, which the first-level cache holds: with more numbers, more others pass.
+/// Size cap, to fit the L1 cache. Larger sets get more false positives.
 const BITS_MAX: usize = 1 << 17;
 
-/// Bits by which numbers are told to be in a set, perhaps.
+/// An approximate membership filter.
 #[derive(Debug)]
 pub(super) struct Sieve {
     bits: Box<[u64]>,
-    /// Bits of a hash that are shifted out: the others are the place of its bit.
+    /// The right shift that turns a hash into a bit position.
     shift: u32,
 }
 
 impl Sieve {
-    /// Makes the sieve of some numbers.
+    /// Builds a filter over `numbers`.
     pub(super) fn new(numbers: &[u64]) -> Self {
         let n_bits = (BITS_A_NUMBER * numbers.len())
             .next_power_of_two()
@@ -32,7 +32,7 @@ impl Sieve {
         sieve
     }
 
-    /// Whether a number may be in the set; where not, it is not.
+    /// Whether `number` may be in the set. No false negatives.
     #[inline]
     pub(super) fn passes(&self, number: u64) -> bool {
         let place = self.place(number);
@@ -41,7 +41,7 @@ impl Sieve {
     }
 
     fn place(&self, number: u64) -> usize {
-        // Fibonacci hashing: neighbours lie far apart.
+        // Fibonacci hashing spreads adjacent values.
         (number.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> self.shift) as usize
     }
 }

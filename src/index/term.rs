@@ -1,4 +1,4 @@
-//! What an index keeps of a value: a number that sorts as the value does, or a key that does so by its bytes.
+//! Order-preserving encodings of indexed values: a `u64`, or a key that compares bytewise.
 
 use arrow::array::Array;
 use uuid::Uuid;
@@ -7,12 +7,12 @@ use crate::filter::Members;
 use crate::rows::ScalarColumn;
 use crate::types::{ScalarType, Timestamp, Value, order_bits};
 
-/// Whether values of a type are kept as numbers; text and UUIDs are keys.
+/// Whether a type is encoded as a number; text and UUIDs are encoded as keys.
 pub(super) fn is_number(kind: ScalarType) -> bool {
     !matches!(kind, ScalarType::String | ScalarType::Uuid)
 }
 
-/// The number of a slot of a column of numbers; `None` for a missing value, and for text and UUIDs.
+/// Encodes a column slot as a number; `None` for missing values, text and UUIDs.
 pub(super) fn number_at(column: ScalarColumn<'_>, slot: usize) -> Option<u64> {
     if column.array().is_null(slot) {
         return None;
@@ -27,7 +27,7 @@ pub(super) fn number_at(column: ScalarColumn<'_>, slot: usize) -> Option<u64> {
     })
 }
 
-/// The number of a value of this type; `None` for another type, and for NaN, which compares with nothing.
+/// Encodes a value as a number; `None` on a type mismatch, and for NaN, which is unordered.
 pub(super) fn number_of(kind: ScalarType, value: &Value) -> Option<u64> {
     Some(match (kind, value) {
         (ScalarType::Int, Value::Int(value)) => order_bits::of_int(*value),
@@ -39,7 +39,7 @@ pub(super) fn number_of(kind: ScalarType, value: &Value) -> Option<u64> {
     })
 }
 
-/// The key of a value of this type; `None` for another type.
+/// Encodes a value as a key; `None` on a type mismatch.
 pub(super) fn key_of(kind: ScalarType, value: &Value) -> Option<Vec<u8>> {
     Some(match (kind, value) {
         (ScalarType::String, Value::String(text)) => text.as_bytes().to_vec(),
@@ -48,7 +48,7 @@ pub(super) fn key_of(kind: ScalarType, value: &Value) -> Option<Vec<u8>> {
     })
 }
 
-/// The value of a number; `None` for text and UUIDs.
+/// Decodes a number; `None` for text and UUIDs.
 pub fn value_of_number(kind: ScalarType, number: u64) -> Option<Value> {
     Some(match kind {
         ScalarType::Int => Value::Int(order_bits::to_int(number)),
@@ -60,7 +60,7 @@ pub fn value_of_number(kind: ScalarType, number: u64) -> Option<Value> {
     })
 }
 
-/// The value of a key; `None` if it is of no value of the type.
+/// Decodes a key; `None` if it is invalid for the type.
 pub(super) fn value_of_key(kind: ScalarType, key: &[u8]) -> Option<Value> {
     match kind {
         ScalarType::String => Some(Value::String(std::str::from_utf8(key).ok()?.into())),
@@ -69,7 +69,7 @@ pub(super) fn value_of_key(kind: ScalarType, key: &[u8]) -> Option<Value> {
     }
 }
 
-/// Whether operands are of a type.
+/// Whether the operands have type `kind`.
 pub(super) fn is_of(kind: ScalarType, members: &Members) -> bool {
     matches!(
         (kind, members),
@@ -82,7 +82,7 @@ pub(super) fn is_of(kind: ScalarType, members: &Members) -> bool {
     )
 }
 
-/// The numbers of operands, ascending; `None` if they are of another type.
+/// Encodes operands as sorted numbers; `None` on a type mismatch.
 pub(super) fn numbers_of(kind: ScalarType, members: &Members) -> Option<Vec<u64>> {
     Some(match (kind, members) {
         (ScalarType::Int | ScalarType::Datetime, Members::Ints(sorted)) => {
@@ -102,7 +102,7 @@ pub(super) fn numbers_of(kind: ScalarType, members: &Members) -> Option<Vec<u64>
     })
 }
 
-/// The keys of operands, ascending; `None` if they are of another type.
+/// Encodes operands as sorted keys; `None` on a type mismatch.
 pub(super) fn keys_of(kind: ScalarType, members: &Members) -> Option<Vec<Vec<u8>>> {
     Some(match (kind, members) {
         (ScalarType::String, Members::Strings(sorted)) => {
@@ -120,7 +120,7 @@ pub(super) fn keys_of(kind: ScalarType, members: &Members) -> Option<Vec<Vec<u8>
     })
 }
 
-/// The key of a value, which text and UUIDs lend.
+/// A value's key; borrowed for text and UUIDs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Key<'a> {
     Bytes(&'a [u8]),
@@ -136,7 +136,7 @@ impl Key<'_> {
     }
 }
 
-/// The key of a slot of any column of scalars; `None` for a missing value.
+/// Encodes a slot of any scalar column as a key; `None` for a missing value.
 pub(super) fn key_at<'a>(column: ScalarColumn<'a>, slot: usize) -> Option<Key<'a>> {
     match column {
         ScalarColumn::String(array) if array.is_valid(slot) => {

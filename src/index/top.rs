@@ -1,5 +1,4 @@
-//! The first rows of a segment in an order, from columns alone: groups of blocks in the order of the best that each can
-//! have, until none can have better than what was found.
+//! Top-k by sort keys using only a segment's columns. Visits block groups best bound first, until none can improve the result.
 
 use std::collections::BinaryHeap;
 use std::sync::Arc;
@@ -13,30 +12,30 @@ use super::pages::{Pages, WINDOW_BYTES, Work};
 use crate::error::Result;
 use crate::filter::RowMask;
 
-/// Room reserved up front; more rows take more as they arrive.
+/// Cap on the initial heap capacity.
 const RESERVED_MAX: usize = 1_024;
 
-/// One key of an order.
+/// A sort key.
 #[derive(Debug, Clone)]
 pub enum TopKey {
     /// The values of an attribute. Missing ones come first ascending, last descending.
     Column {
-        /// Its index, which has a column.
+        /// The attribute's index, which must have a column.
         index: Arc<AttributeIndex>,
         /// Whether the order is descending.
         descending: bool,
     },
-    /// The number of the row itself.
+    /// The row number.
     Row {
         /// Whether the order is descending.
         descending: bool,
     },
 }
 
-/// A place in the order of one key: lower comes first.
+/// A normalized sort value; lower sorts first.
 type Rank = u128;
 
-/// The bit that is above all numbers.
+/// The bit above every `u64` value.
 const ABOVE: Rank = 1 << 64;
 
 fn rank(number: Option<u64>, descending: bool) -> Rank {
@@ -58,7 +57,7 @@ fn best(known: GroupEnds, descending: bool) -> Rank {
     }
 }
 
-/// A row that may be among the first: its ranks, then its number.
+/// A top-k candidate, ordered by its ranks, then by row number.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Candidate {
     first: Rank,
@@ -66,7 +65,7 @@ struct Candidate {
     row: u32,
 }
 
-/// The first `k` of some rows. Rows that are alike in all keys are in the order of their numbers.
+/// Finds the first `k` of the candidate rows. Ties are broken by row number.
 #[derive(Debug)]
 pub struct Top {
     first: Arc<AttributeIndex>,
@@ -74,14 +73,14 @@ pub struct Top {
     others: Vec<TopKey>,
     rows: Arc<RowMask>,
     k: usize,
-    /// The last of those kept is on top.
+    /// The top-k heap, worst on top.
     kept: BinaryHeap<Candidate>,
-    /// Groups with wanted rows, those with the best last.
+    /// Groups that contain candidates, best bound last.
     groups: Vec<(Rank, usize)>,
 }
 
 impl Top {
-    /// Begins; the first of the keys is a column. `None` if it is not.
+    /// Creates a search; `None` unless the first key is a column.
     pub fn new(keys: Vec<TopKey>, rows: Arc<RowMask>, k: usize) -> Option<Self> {
         let mut keys = keys.into_iter();
         let Some(TopKey::Column { index, descending }) = keys.next() else {
@@ -104,7 +103,7 @@ impl Top {
         })
     }
 
-    /// The rank beyond which no row can enter.
+    /// The worst rank that is still competitive.
     fn worst(&self) -> Option<Rank> {
         let last = self.kept.peek().filter(|_| self.kept.len() >= self.k)?;
         Some(last.first)
@@ -145,7 +144,7 @@ impl Top {
             if entering.is_empty() {
                 continue;
             }
-            // What the other keys say is asked for those rows alone.
+            // Read the secondary keys only for competitive rows.
             let mut wanted = [0; BLOCK_ROWS / 64];
             for (_, row) in &entering {
                 if let Some(word) = wanted.get_mut(usize::from(*row) / 64) {
@@ -180,14 +179,14 @@ impl Top {
     }
 }
 
-/// Another key, in one group.
+/// A secondary sort key within one group.
 enum Other<'a> {
     Column(Vec<Block<'a>>, bool),
     Row(bool),
 }
 
 impl Other<'_> {
-    /// The ranks of the wanted rows of a block, in their order.
+    /// The ranks of a block's selected rows, in row order.
     fn ranks(
         &self,
         at: usize,

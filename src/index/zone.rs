@@ -1,12 +1,11 @@
-//! What is known of a block before its numbers are read.
+//! Zone maps: per-block statistics and encoding parameters.
 
 use super::column::MISSING_BYTES;
 use super::cursor::{Reader, corrupt};
 use super::pack;
 use crate::error::Result;
 
-/// How missing values are told: none are, by code 0 (numbers are one more), or by a bitmap behind the numbers where
-/// they take all 64 bits.
+/// The encoding of missing values: none, code 0 (other codes shift up by one), or a trailing bitmap if values need all 64 bits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Missing {
     None = 0,
@@ -14,12 +13,12 @@ pub(super) enum Missing {
     Bits = 2,
 }
 
-/// What is known of a block before its numbers are read.
+/// A block's metadata, available without decoding it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Zone {
     pub(super) width: u32,
     pub(super) missing: Missing,
-    /// Above `max` where no row has a value.
+    /// Above `max` if no row has a value.
     pub(super) min: u64,
     pub(super) max: u64,
 }
@@ -55,7 +54,7 @@ impl Zone {
         pack::packed_bytes(self.width) + bits
     }
 
-    /// The number of the least value.
+    /// The code of the minimum value.
     pub(super) fn base(&self) -> u64 {
         u64::from(self.missing == Missing::Zero)
     }
@@ -91,7 +90,7 @@ impl Zone {
     }
 }
 
-/// The least and the largest; the largest is below the least where there are none.
+/// The minimum and maximum; inverted if the input is empty.
 pub(super) fn ends(numbers: impl Iterator<Item = u64>) -> (u64, u64) {
     numbers.fold((u64::MAX, 0), |(min, max), number| {
         (min.min(number), max.max(number))

@@ -1,4 +1,4 @@
-//! Gives a query its meaning by asking the schema: every name found, every value typed, every rule kept.
+//! Binds a query to a schema: resolves names, types values and validates the result.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::rows::raw;
 use crate::types::document::RawValue;
 use crate::types::{AttrId, AttributeType, DistanceMetric, NamespaceSchema, ScalarType, limits};
 
-/// How a bound query ranks.
+/// The ranking of a bound query.
 #[derive(Debug, Clone, PartialEq)]
 pub enum BoundRank {
     /// Nearest vectors, ascending distance, then by id.
@@ -24,7 +24,7 @@ pub enum BoundRank {
         metric: DistanceMetric,
         /// The query, finite, of the attribute's dimensions.
         vector: Vec<f32>,
-        /// Whether exactness was asked for.
+        /// Whether an exact search was requested.
         exact: bool,
     },
     /// By attributes or a score, then by id.
@@ -36,26 +36,26 @@ pub enum BoundRank {
 pub struct BoundQuery {
     /// The ranking.
     pub rank: BoundRank,
-    /// Most rows to return, 1 to 10,000.
+    /// Maximum rows to return, 1 to 10,000.
     pub limit: usize,
     /// Rows to skip first; `offset + limit` is at most 10,000.
     pub offset: usize,
-    /// Whether the rows are a page, so that the answer says where the next one begins.
+    /// Whether the query is paginated, so the response carries a cursor.
     pub paged: bool,
-    /// Whether it is not the first page.
+    /// Whether this page follows an earlier one.
     pub continues: bool,
-    /// The filter; of a page what comes before it is left out by it.
+    /// The filter, which also excludes earlier pages.
     pub filter: Option<BoundFilter>,
     /// Attributes to return, sorted by name.
     pub include: Vec<(Arc<str>, AttrId)>,
-    /// Values to compute, with their names in the answer.
+    /// Values to compute, with their names in the response.
     pub compute: Vec<(Arc<str>, BoundCompute)>,
-    /// What scores, of the ranking and computed ones, ask of text.
+    /// The text clauses of the ranking and of computed scores.
     pub texts: Vec<Arc<TextClause>>,
 }
 
 impl BoundQuery {
-    /// Whether a row takes no more than a distance or a few keys: neither filter nor score.
+    /// Whether per-row work is just a distance or a few keys, with no filter or score.
     pub fn costs_little_a_row(&self) -> bool {
         let scores = match &self.rank {
             BoundRank::Vector { .. } => false,
@@ -64,13 +64,12 @@ impl BoundQuery {
         self.filter.is_none() && !scores
     }
 
-    /// Whether rows come back with nothing but ids and what ranks them.
+    /// Whether results carry only ids and ranking values.
     pub fn is_bare(&self) -> bool {
         self.include.is_empty() && self.compute.is_empty()
     }
 
-    /// How many rows must be found before the first `offset` are skipped: of a page one more, which tells whether it
-    /// is the last.
+    /// The number of rows to collect: `offset + limit`, plus one when paginating to detect the last page.
     pub fn wanted(&self) -> usize {
         self.offset + self.limit + usize::from(self.paged)
     }
@@ -120,7 +119,7 @@ fn check_limits(query: &Query) -> Result<()> {
     Ok(())
 }
 
-/// The keys that pages follow. Errors: `InvalidRequest` for an order that has no pages.
+/// The pagination keys. Errors: `InvalidRequest` if the order cannot be paginated.
 fn page_keys(query: &Query, rank: &BoundRank, schema: &NamespaceSchema) -> Result<Vec<PageKey>> {
     let BoundRank::Order(order) = rank else {
         return Err(no_pages("a ranking by vector"));
@@ -209,7 +208,7 @@ fn bind_per(per: &LimitPer, query: &Query, schema: &NamespaceSchema) -> Result<B
     Ok(bound)
 }
 
-/// Finds a vector attribute and checks a query vector for it.
+/// Resolves a vector attribute and validates a query vector against it.
 pub fn bind_vector(
     schema: &NamespaceSchema,
     name: &str,
@@ -246,7 +245,7 @@ pub fn bind_vector(
     Ok((attribute.id, vector))
 }
 
-/// Says how lists of numbers are declared to be vectors, and where.
+/// Builds the error hint on declaring a numeric list as a vector.
 fn declaration(schema: &NamespaceSchema, name: &str, dims: usize) -> String {
     let form = format!("\"{name}\": {{\"type\": \"[{dims}]f32\", \"ann\": true}}");
     match schema.vectors().is_empty() {
@@ -259,7 +258,7 @@ fn declaration(schema: &NamespaceSchema, name: &str, dims: usize) -> String {
     }
 }
 
-/// The namespace's metric, which one that is asked for must equal.
+/// Returns the namespace's metric; a requested metric must match it.
 pub(super) fn bind_metric(
     asked: Option<DistanceMetric>,
     schema: &NamespaceSchema,
@@ -277,7 +276,7 @@ pub(super) fn bind_metric(
     }
 }
 
-/// Resolves which attributes come back, sorted by name. Naming `id` changes nothing: it always does.
+/// Resolves the attributes to return, sorted by name. `id` is always returned, so naming it has no effect.
 fn bind_include(include: &Include, schema: &NamespaceSchema) -> Result<Vec<(Arc<str>, AttrId)>> {
     let all = || {
         schema

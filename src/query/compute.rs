@@ -1,4 +1,4 @@
-//! Values computed for the rows of an answer: `compute_attributes`.
+//! Values computed for result rows: `compute_attributes`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -32,23 +32,23 @@ pub enum BoundCompute {
     },
     /// A score.
     Score(BoundScore),
-    /// The parts of a text that say most about a query: evaluated by whoever looked its tokens up.
+    /// The text fragments most relevant to a query. Evaluated by the caller, which has the token statistics.
     Highlight {
-        /// Whose text.
+        /// The text attribute.
         attribute: AttrId,
-        /// How it is cut.
+        /// The analyzer settings.
         analysis: Analysis,
-        /// The columns of the clauses on text that rank them.
+        /// The score columns of the text clauses that rank the fragments.
         clauses: Vec<AttrId>,
-        /// How they are chosen and told.
+        /// Fragment selection and output options.
         form: HighlightForm,
     },
 }
 
-/// Binds what a query computes.
+/// Binds a query's computed attributes.
 ///
-/// Errors: `InvalidRequest` for too many, for a name that is none, is there twice or is an attribute's, and for
-/// what a vector or an expression is refused for.
+/// Errors: `InvalidRequest` if there are too many, if a name is invalid, repeated or taken by an attribute, or if a vector or
+/// expression is invalid.
 pub(super) fn bind(
     query: &Query,
     schema: &NamespaceSchema,
@@ -125,7 +125,7 @@ fn bind_highlight(
 }
 
 impl BoundCompute {
-    /// Adds the columns that it looks at.
+    /// Adds the columns it reads.
     pub fn columns(&self, into: &mut Columns) {
         match self {
             Self::VectorDist { attribute, .. } | Self::Highlight { attribute, .. } => {
@@ -135,12 +135,12 @@ impl BoundCompute {
         }
     }
 
-    /// Computes the number of every row of a batch; `None` for a row without the vector, and where it is no number.
+    /// Computes the value for every row of a batch; `None` for rows without the vector and for highlights.
     pub fn eval(&self, batch: &RecordBatch) -> Vec<Option<Dist>> {
         match self {
             Self::Score(score) => {
                 let scores = score.eval(batch);
-                // A row that a clause does not find has its score all the same: 0, mostly.
+                // A row that does not match still has a score, usually 0.
                 scores
                     .values
                     .into_iter()
@@ -162,7 +162,7 @@ impl BoundCompute {
                 let distances = (0..vectors.len()).map(|row| {
                     let is_absent = absent.is_some_and(|nulls| nulls.is_null(row));
                     let vector = vectors.rows(row..row + 1, &mut scratch);
-                    // Both are of the attribute's dimensions.
+                    // Both vectors have the attribute's dimensions.
                     let distance = || Dist::Distance(query.finite_distance(vector));
                     (!is_absent && vector.len() == query.dims()).then(distance)
                 });

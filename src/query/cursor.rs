@@ -1,7 +1,7 @@
-//! Cursors: where the next page of a long answer begins, and in which state. A text that clients hand back unchanged.
+//! Pagination cursors: opaque strings that identify the next page and the state it is read from.
 //!
-//! Bytes, in base64 for URLs without padding: version (1), namespace (16), sequence (8, little-endian), place (the key
-//! of the last row or group that was given), CRC-32C of all before (4, little-endian). Clients are promised none of it.
+//! Layout, in unpadded URL-safe base64: version (1), namespace (16), sequence (8, little-endian), position (the key of the last
+//! row or group returned), CRC-32C of the preceding bytes (4, little-endian). The layout is not a public API.
 
 use std::sync::Arc;
 
@@ -14,17 +14,17 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::types::{NamespaceId, WalSeq};
 
 const VERSION: u8 = 1;
-/// A longer text is none that was ever given: ids and the values of an order have their limits.
+/// No valid cursor is longer, as ids and sort values are limited in size.
 const TEXT_BYTES_MAX: usize = 128 << 10;
 
-/// Where the next page begins.
+/// The start of the next page.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Cursor {
     /// The namespace.
     pub namespace: NamespaceId,
-    /// The state that all pages are of.
+    /// The state that all pages read.
     pub seq: WalSeq,
-    /// The place of the last row or group before it, as the order of the question encodes places.
+    /// The encoded sort key of the last row or group returned.
     pub place: Arc<[u8]>,
 }
 
@@ -37,7 +37,7 @@ impl Cursor {
         }
     }
 
-    /// The text that clients hand back, for the question whose `fingerprint` this is.
+    /// Encodes the cursor for the query with this `fingerprint`.
     pub fn to_text(&self, fingerprint: u64) -> String {
         let mut bytes = vec![VERSION];
         bytes.extend(self.namespace.0.as_bytes());
@@ -48,8 +48,7 @@ impl Cursor {
         URL_SAFE_NO_PAD.encode(bytes)
     }
 
-    /// Reads a text. Errors: `InvalidRequest` with code `cursor_invalid` where it is not one that was given for the
-    /// question whose `fingerprint` this is.
+    /// Parses a cursor. Errors: `InvalidRequest` with code `cursor_invalid` unless it was issued for this `fingerprint`.
     pub fn parse(text: &str, fingerprint: u64) -> Result<Self> {
         read(text, fingerprint).ok_or_else(|| {
             invalid("expected the `next_cursor` of an answer to the same `rank_by`, `filters`, `aggregate_by` and `group_by`")
@@ -57,7 +56,7 @@ impl Cursor {
     }
 }
 
-/// Says that a cursor is none of the question.
+/// Builds the `cursor_invalid` error.
 pub(super) fn invalid(why: &str) -> Error {
     let message = format!("`cursor` is invalid: {why}");
     Error::new(ErrorKind::InvalidRequest, "cursor_invalid", message)
@@ -82,7 +81,7 @@ fn read(text: &str, fingerprint: u64) -> Option<Cursor> {
     })
 }
 
-/// The question is not in the text: one of another question has another sum.
+/// Seeds the checksum with the fingerprint, so a cursor from another query fails the check.
 fn sum_of(bytes: &[u8], fingerprint: u64) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c(&fingerprint.to_le_bytes()), bytes)
 }

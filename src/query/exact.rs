@@ -1,14 +1,14 @@
-//! Sums of floats that do not depend on the order of their parts.
+//! Order-independent float summation.
 
-/// From here on numbers are kept apart, scaled down, so that nothing overflows on the way: 2^900.
+/// Values from 2^900 up are scaled down and summed separately, to avoid intermediate overflow.
 const LARGE: f64 = f64::from_bits((900 + 1_023) << 52);
-/// By how much: 2^-100, and back.
+/// The scale factor, 2^-100, and its inverse.
 const DOWN: f64 = f64::from_bits((1_023 - 100) << 52);
 const UP: f64 = f64::from_bits((1_023 + 100) << 52);
-/// Less than the last bit of any number from 1 on, scaled down: 2^-160.
+/// A sticky bit, 2^-160: below one ULP of any value of at least 1 after scaling.
 const TRACE: f64 = f64::from_bits((1_023 - 160) << 52);
 
-/// An exact sum of finite floats, rounded once when it is asked for.
+/// An exact sum of finite floats, rounded once when read.
 ///
 /// Segments and threads add in different orders; the same numbers must give the same sum. It keeps a few
 /// floats that do not overlap (Shewchuk's expansion): rarely more than three.
@@ -40,23 +40,23 @@ impl ExactSum {
             .for_each(|part| add_to(&mut self.large, *part));
     }
 
-    /// The sum, to the nearest float; infinite where it is beyond the largest.
+    /// The sum rounded to the nearest float; infinite on overflow.
     pub fn value(&self) -> f64 {
         if self.large.iter().all(|part| *part == 0.0) {
-            // A zero has no sign: not every reader of the numbers keeps that of its parts.
+            // Normalize -0: not every read path preserves the sign of zero.
             return rounded(&self.parts) + 0.0;
         }
-        // Numbers below 1 could lose bits on their way down.
+        // Values below 1 could lose bits when scaled down.
         let (mut small, others): (Vec<f64>, Vec<f64>) =
             self.parts.iter().partition(|part| part.abs() < 1.0);
         let mut all = self.large.clone();
         others.iter().for_each(|part| add_to(&mut all, part * DOWN));
         if all.last().is_none_or(|top| top.abs() < LARGE * DOWN) {
-            // Most of it has cancelled out: the rest needs no scale.
+            // The large parts cancelled out, so the rest needs no scaling.
             all.iter().for_each(|part| add_to(&mut small, part * UP));
             return rounded(&small);
         }
-        // So far down they only decide where the others are half way, and there by their sign alone.
+        // Parts this small only break rounding ties, by their sign.
         let below = rounded(&small);
         if below != 0.0 {
             add_to(&mut all, TRACE.copysign(below));
@@ -65,7 +65,7 @@ impl ExactSum {
     }
 }
 
-/// Adds a number to parts that ascend in magnitude and do not overlap; they stay so.
+/// Adds a value to an expansion, keeping its parts non-overlapping and ascending in magnitude.
 fn add_to(parts: &mut Vec<f64>, value: f64) {
     let mut high = value;
     let mut kept = 0;
@@ -100,7 +100,7 @@ fn rounded(parts: &[f64]) -> f64 {
             break;
         }
     }
-    // Half way between two floats, what is further down decides.
+    // On a rounding tie, the lower parts decide.
     let below = rest.last().copied().unwrap_or(0.0);
     if (low < 0.0 && below < 0.0) || (low > 0.0 && below > 0.0) {
         let twice = low * 2.0;

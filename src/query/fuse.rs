@@ -1,4 +1,4 @@
-//! Several lists of rows become one, by their ranks or their scores.
+//! Fuses several result lists by rank or by score.
 
 use std::collections::HashMap;
 
@@ -7,7 +7,7 @@ use super::request::{Fuse, FuseBy};
 use crate::error::{Error, Result};
 use crate::types::{DocId, limits};
 
-/// Checks how rows are fused. Errors: `InvalidRequest` for numbers out of range and for fewer than two lists.
+/// Validates fusion parameters. Errors: `InvalidRequest` for numbers out of range and for fewer than two lists.
 pub fn check(fuse: &Fuse, n_lists: usize) -> Result<()> {
     let most = limits::QUERY_LIMIT_MAX;
     let reach = fuse.offset.saturating_add(fuse.limit);
@@ -42,9 +42,9 @@ pub fn check(fuse: &Fuse, n_lists: usize) -> Result<()> {
     Ok(())
 }
 
-/// Fuses lists, best row first each: by the sum of what they score there, then by id.
+/// Fuses lists, each sorted best first, ordering rows by summed score, then by id.
 ///
-/// A row's attributes are those of all lists that have it; what two of them have is the first one's.
+/// A row gets the union of its attributes across lists; the first list wins a conflict.
 pub fn fuse(lists: Vec<Vec<Row>>, by: &Fuse) -> Vec<Row> {
     let mut places: HashMap<DocId, usize> = HashMap::new();
     let mut fused: Vec<(f64, Row)> = Vec::new();
@@ -79,7 +79,7 @@ pub fn fuse(lists: Vec<Vec<Row>>, by: &Fuse) -> Vec<Row> {
     .collect()
 }
 
-/// What the rows of one list score before it is weighed.
+/// The unweighted scores of one list's rows.
 fn scores(list: &[Row], by: FuseBy) -> Vec<f64> {
     match by {
         FuseBy::Ranks { constant } => {
@@ -108,7 +108,7 @@ fn scores(list: &[Row], by: FuseBy) -> Vec<f64> {
     }
 }
 
-/// Adds what another list has of the same row.
+/// Merges in the same row from another list.
 fn join(known: &mut Row, other: Row) {
     for (name, value) in other.attributes {
         if let Err(at) = known.attributes.binary_search_by(|(one, _)| one.cmp(&name)) {
@@ -171,7 +171,7 @@ mod tests {
         ];
         let expected = expected.map(|(id, score)| (id, Some(Dist::Score(score))));
         assert_eq!(scores, expected);
-        // What both lists have is the first one's.
+        // The first list wins a conflict.
         assert_eq!(
             rows[0].attributes,
             row(1, &[("a", 2), ("b", 1), ("c", 4)]).attributes

@@ -1,14 +1,14 @@
-//! One value as bytes that compare as the values do, and back.
+//! Order-preserving (memcomparable) encoding of values.
 //!
-//! A tag (0 missing, 1 present), then numbers big-endian with the sign turned, text with `00` escaped as
-//! `00 ff` and ended by `00 00`: none is a prefix of another, so concatenations compare part by part.
+//! A tag (0 missing, 1 present), then a big-endian number with the sign flipped, or text with `00` escaped as `00 ff` and
+//! terminated by `00 00`. The encoding is prefix-free, so concatenations compare part by part.
 
 use uuid::Uuid;
 
 use crate::rows::ScalarColumn;
 use crate::types::{ScalarType, Timestamp, Value, order_bits};
 
-/// Appends the value of a row; no column is a missing value.
+/// Appends the value of a row; an absent column encodes as missing.
 pub(super) fn encode(column: Option<ScalarColumn<'_>>, row: usize, out: &mut Vec<u8>) {
     let Some(column) = column.filter(|column| column.array().is_valid(row)) else {
         out.push(0);
@@ -30,7 +30,7 @@ pub(super) fn encode(column: Option<ScalarColumn<'_>>, row: usize, out: &mut Vec
     }
 }
 
-/// Appends a single value as [`encode`] does; what is none counts as missing.
+/// Appends a scalar as [`encode`] does; other values encode as missing.
 pub(super) fn encode_value(value: &Value, out: &mut Vec<u8>) {
     let start = out.len();
     out.push(1);
@@ -49,7 +49,7 @@ pub(super) fn encode_value(value: &Value, out: &mut Vec<u8>) {
     }
 }
 
-/// Takes a value of a type off the front of a key; `None` if the bytes are none of it.
+/// Consumes a value of type `kind` from the front of a key; `None` if it is malformed.
 pub(super) fn decode(kind: ScalarType, key: &mut &[u8]) -> Option<Value> {
     if take::<1>(key)? == [0] {
         return Some(Value::Null);

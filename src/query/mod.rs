@@ -1,4 +1,4 @@
-//! What a query asks, and how partial answers become one: pure.
+//! Query types, and the merging of partial results. No IO.
 //!
 //! Must not know: where rows are stored. Read `request.rs` first.
 

@@ -1,4 +1,4 @@
-//! The rows after a place of an order, as a filter: what lies before is passed over by statistics and indexes, not read.
+//! Keyset pagination: turns a cursor position into a filter, so statistics and indexes skip earlier rows.
 
 use super::cursor::invalid;
 use super::key;
@@ -7,8 +7,7 @@ use crate::error::{Error, Result};
 use crate::filter::{BoundFilter, Comparison, Target};
 use crate::types::{AttributeType, IdKind, NamespaceSchema, ScalarType, Value};
 
-/// One key of the order that pages follow. Missing values come first ascending, last descending: comparisons take them
-/// for less than everything.
+/// A pagination key. Missing values compare below all others: first ascending, last descending.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct PageKey {
     pub(super) target: Target,
@@ -17,10 +16,10 @@ pub(super) struct PageKey {
 }
 
 impl PageKey {
-    /// A key of a schema. Errors: `Internal` for an attribute that has no place in an order.
+    /// Resolves a key's type. Errors: `Internal` if the attribute is not sortable.
     pub(super) fn of(target: Target, descending: bool, schema: &NamespaceSchema) -> Result<Self> {
         let kind = match target {
-            // A namespace without ids has no documents either, and no place among them.
+            // A namespace without an id type has no documents, so any type works.
             Target::Id => match schema.id_kind.unwrap_or(IdKind::Uint) {
                 IdKind::Uint => ScalarType::Uint,
                 IdKind::Uuid => ScalarType::Uuid,
@@ -42,9 +41,9 @@ impl PageKey {
     }
 }
 
-/// Narrows a filter to what comes after the place that a page begins at.
+/// Restricts a filter to the rows after the cursor position.
 ///
-/// Errors: `InvalidRequest` with code `cursor_invalid` where the place is none of this order.
+/// Errors: `InvalidRequest` with code `cursor_invalid` if the position does not fit the order.
 pub(super) fn narrow(
     filter: Option<BoundFilter>,
     paging: &Paging,
@@ -61,7 +60,7 @@ pub(super) fn narrow(
     }))
 }
 
-/// The values of a place, one for each key; `None` if it is none of these keys.
+/// Decodes a position into one value per key; `None` if it does not fit the keys.
 fn decode(keys: &[PageKey], place: &[u8]) -> Option<Vec<Value>> {
     let inverted: Vec<u8> = place.iter().map(|byte| !byte).collect();
     let mut at = 0;
@@ -82,7 +81,7 @@ fn decode(keys: &[PageKey], place: &[u8]) -> Option<Vec<Value>> {
     (at == place.len()).then_some(values)
 }
 
-/// The rows whose values come after these: after the first, or equal in it and after the others.
+/// A filter for the rows that sort lexicographically after `values`.
 fn after(keys: &[PageKey], values: &[Value]) -> BoundFilter {
     let (Some((key, keys)), Some((value, values))) = (keys.split_first(), values.split_first())
     else {
@@ -118,7 +117,7 @@ fn equal(key: PageKey, value: &Value) -> BoundFilter {
     })
 }
 
-/// The rows without a value, where the value is missing; no row lacks an id.
+/// A filter for missing rows, if `value` is null. Ids are never missing.
 fn missing(target: Target, value: &Value) -> Option<BoundFilter> {
     match (target, value) {
         (Target::Attribute(attr), Value::Null) => Some(BoundFilter::Missing(attr)),

@@ -1,15 +1,15 @@
-//! How one segment is searched: what is read first. A plan changes what an answer costs, never the answer.
+//! Per-segment query planning. A plan affects a query's cost, never its result.
 
 use std::fmt;
 
-/// The order of the steps.
+/// The order of filtering and ranking.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Plan {
-    /// The rows that match, from indexes; then what ranks them.
+    /// Filters using indexes, then ranks the matches.
     FilterFirst,
-    /// Rows in the order wanted, a few at a time; then the filter for them, until there are enough.
+    /// Scans rows in sort order, filtering small batches until enough match.
     ScanFirst,
-    /// What ranks is fetched while the filter is answered: one wave less.
+    /// Prefetches the ranking columns while filtering, saving a round trip.
     Together,
 }
 
@@ -17,7 +17,7 @@ impl Plan {
     /// All plans.
     pub const ALL: [Self; 3] = [Self::FilterFirst, Self::ScanFirst, Self::Together];
 
-    /// Its name in requests and answers.
+    /// The name used in requests and responses.
     pub fn name(self) -> &'static str {
         match self {
             Self::FilterFirst => "filter_first",
@@ -32,42 +32,42 @@ impl Plan {
     }
 }
 
-/// A byte of documents costs as much as so many of indexes: it is decompressed and decoded.
+/// Cost of a document byte relative to an index byte, as it must be decompressed and decoded.
 const DOCUMENT_BYTE: f64 = 8.0;
-/// Rows of a page of documents: one row costs as much.
+/// Rows per document page; reading one row costs a whole page.
 const PAGE_ROWS: f64 = 1_024.0;
-/// How many more rows are looked at than are expected to be needed.
+/// Overscan factor on the expected number of rows needed.
 pub const HEADROOM: f64 = 1.5;
-/// What is fetched before it is known to be needed, bytes at most.
+/// Maximum bytes to prefetch speculatively.
 const AHEAD_BYTES_MAX: u64 = 8 << 20;
-/// Rows of what is fetched at once: where fewer than one in so many match, parts may turn out not to be needed.
+/// Rows per fetch unit. Below one match per unit, some prefetches may be wasted.
 const GROUP_ROWS: f64 = 16_384.0;
 
-/// What is known of a search of one segment before it begins; shares and bytes are guesses.
+/// Cost model inputs for one segment; selectivities and sizes are estimates.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Known {
-    /// Rows to look at.
+    /// The number of candidate rows.
     pub rows: u64,
-    /// How many are wanted; `None` where all that match are needed.
+    /// The number of rows requested; `None` for all matches.
     pub wanted: Option<u64>,
-    /// The share of rows that match the filter, 0 to 1.
+    /// Selectivity of the filter, 0 to 1.
     pub share: f64,
-    /// The share that indexes leave, 0 to 1: no less.
+    /// Selectivity of the filter's indexed part, from `share` to 1.
     pub share_by_index: f64,
-    /// Bytes of indexes that the filter reads.
+    /// Index bytes that the filter reads.
     pub filter_bytes: u64,
-    /// Bytes of documents that hold what the filter still needs, of all rows; 0 where indexes tell all.
+    /// Total size of the document columns that the residual filter reads; 0 without a residual.
     pub rest_bytes: u64,
-    /// Bytes of documents that hold all that the filter looks at, of all rows.
+    /// Total size of the document columns that the whole filter reads.
     pub filtered_bytes: u64,
-    /// Bytes of columns that the ranking reads; `None` where it does not rank by columns.
+    /// Bytes of columns that the ranking reads; `None` if it does not rank by columns.
     pub rank_bytes: Option<u64>,
-    /// Of those the bytes that are not in memory.
+    /// The part of `rank_bytes` that is not in memory.
     pub absent_bytes: u64,
 }
 
 impl Known {
-    /// What it costs to look at so many scattered rows of documents that take `bytes` together.
+    /// The cost of reading `rows` scattered rows from columns of `bytes` in total.
     fn documents(&self, rows: f64, bytes: u64) -> f64 {
         let pages = (self.rows as f64 / PAGE_ROWS).max(1.0);
         DOCUMENT_BYTE * bytes as f64 * (rows / pages).min(1.0)
@@ -79,19 +79,19 @@ impl Known {
         self.filter_bytes as f64 + rest + self.rank_bytes.unwrap_or(0) as f64
     }
 
-    /// `None` where rows have no order to be looked at in.
+    /// `None` if there is no sort order to scan in.
     fn scan_first(&self) -> Option<f64> {
         let (wanted, rank_bytes) = (self.wanted?, self.rank_bytes?);
         let looked_at = wanted as f64 * HEADROOM / self.share.max(f64::MIN_POSITIVE);
         Some(rank_bytes as f64 + self.documents(looked_at, self.filtered_bytes))
     }
 
-    /// Whether what ranks may be fetched while the filter is answered.
+    /// Whether the ranking columns may be prefetched while filtering.
     fn can_fetch_ahead(&self) -> bool {
         self.absent_bytes > 0 && self.absent_bytes <= AHEAD_BYTES_MAX
     }
 
-    /// Chooses a plan: the cheapest, or the one asked for where it can be.
+    /// Chooses the cheapest plan, or the requested one if it applies.
     pub fn choose(&self, asked: Option<Plan>) -> Plan {
         match asked {
             Some(Plan::ScanFirst) if self.scan_first().is_some() => return Plan::ScanFirst,
@@ -99,7 +99,7 @@ impl Known {
             Some(_) => return Plan::FilterFirst,
             None => {}
         }
-        // What is guessed must be clearly better than what is sure.
+        // The riskier plan must win by a clear margin.
         if self
             .scan_first()
             .is_some_and(|scan| 2.0 * scan < self.filter_first())
@@ -133,7 +133,7 @@ impl fmt::Display for Known {
 mod tests {
     use super::*;
 
-    /// A search for the first 100 of a million rows by a column in memory, half of which match by an index.
+    /// Top 100 of a million rows by a cached column, with an indexed filter that matches half.
     const KNOWN: Known = Known {
         rows: 1_000_000,
         wanted: Some(100),

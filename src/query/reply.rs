@@ -1,4 +1,4 @@
-//! What a query answers: typed rows and what the answer covered and cost.
+//! Query results: typed rows, coverage and cost.
 
 use std::sync::Arc;
 
@@ -6,10 +6,10 @@ use super::cursor::Cursor;
 use crate::text::Fragment;
 use crate::types::{DocId, Timestamp, Value, WalSeq};
 
-/// What ranks a row, or is computed for it.
+/// A row's distance or score.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Dist {
-    /// A distance of vectors: smaller is nearer; finite. An `f32` unless it is beyond the greatest of these.
+    /// A finite vector distance; smaller is nearer. Has `f32` precision unless it exceeds `f32::MAX`.
     Distance(f64),
     /// A score: larger is better; finite.
     Score(f64),
@@ -20,90 +20,90 @@ pub enum Dist {
 pub enum Computed {
     /// A distance or a score.
     Dist(Dist),
-    /// Parts of a text.
+    /// Highlighted text fragments.
     Fragments(Vec<Fragment>),
 }
 
-/// How a row came into an answer by one of its queries.
+/// A subquery's contribution to a result row.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Explanation {
-    /// Which query, from 0.
+    /// The subquery index, from 0.
     pub query: usize,
-    /// The row's place there, from 1.
+    /// The row's rank in the subquery, from 1.
     pub rank: usize,
-    /// Its distance or score there.
+    /// The row's distance or score in the subquery.
     pub dist: Option<Dist>,
-    /// The tokens of the query that its text has.
+    /// The query tokens that the row contains.
     pub terms: Vec<Box<str>>,
-    /// Live rows that the query's filter left out.
+    /// Live rows excluded by the subquery's filter.
     pub filtered_out: u64,
 }
 
-/// One row of an answer.
+/// A result row.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Row {
     /// The document's id.
     pub id: DocId,
     /// Distance or score, absent when ordering by attribute.
     pub dist: Option<Dist>,
-    /// The attributes asked for that the row has, sorted by name; never `Value::Null`.
+    /// The requested attributes that the row has, sorted by name; never `Value::Null`.
     pub attributes: Vec<(Arc<str>, Value)>,
-    /// The values computed for it, in the order asked for; of a row without the vector there is none.
+    /// Computed values in request order; a distance is omitted if the row has no vector.
     pub computed: Vec<(Arc<str>, Computed)>,
-    /// How it came here; only if asked for.
+    /// Per-subquery explanations, if requested.
     pub explained: Vec<Explanation>,
 }
 
-/// What an answer covered and cost.
+/// The coverage and cost of a query.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Coverage {
-    /// The state the answer is of.
+    /// The sequence of the state that was read.
     pub as_of_seq: WalSeq,
     /// Live documents in the namespace at that state.
     pub rows_total: u64,
     /// Live documents that are in no segment yet.
     pub unindexed_rows: u64,
-    /// Logical bytes of the live documents at that state; of a segment that lost rows, its share of them.
+    /// Logical bytes of the live documents at that state, prorated for segments with deletions.
     pub bytes_total: u64,
-    /// Segments looked into.
+    /// Segments searched.
     pub segments_searched: u64,
-    /// Segments skipped: by statistics, or because no row of them lives.
+    /// Segments skipped by statistics, or because they have no live rows.
     pub segments_pruned: u64,
-    /// Waves of store requests, each begun after one of the wave before had ended.
+    /// Sequential round trips to the store.
     pub round_trips: u64,
     /// Store reads.
     pub store_gets: u64,
     /// Bytes read from the store.
     pub store_bytes: u64,
-    /// Bytes read from the disk of the cache.
+    /// Bytes read from the disk cache.
     pub disk_bytes: u64,
-    /// Bytes that the cache had in memory.
+    /// Bytes read from the memory cache.
     pub memory_bytes: u64,
-    /// Time computing, microseconds.
+    /// Compute time in microseconds.
     pub execution_us: u64,
 }
 
-/// What an answer had to leave out.
+/// The data omitted from a degraded result.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Degraded {
     /// The segments, ascending: claim and number.
     pub segments: Vec<String>,
-    /// At most so many documents are in them and in none of the rows.
+    /// An upper bound on the documents omitted.
     pub rows_missing: u64,
 }
 
-/// An answer.
+/// The result of a row query.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Reply {
     /// Winners in order.
     pub rows: Vec<Row>,
-    /// What it covered and cost.
+    /// Coverage and cost.
     pub coverage: Coverage,
-    /// What could not be read; `None` where nothing is missing.
+    /// Unreadable segments; `None` if the result is complete.
     pub degraded: Option<Degraded>,
 }
 
-/// A number over rows.
+/// An aggregate value.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Total {
     /// A count, or an exact sum of integers.
@@ -112,65 +112,65 @@ pub enum Total {
     Float(f64),
     /// A point in time.
     Datetime(Timestamp),
-    /// None, for want of values.
+    /// No input values.
     Missing,
 }
 
-/// One group of rows: its key, `Value::Null` where missing, and its numbers, in the order asked for.
+/// A group's key (`Value::Null` for missing parts) and aggregates, in request order.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Group {
-    /// The values that make it.
+    /// The group key.
     pub key: Vec<Value>,
-    /// Its numbers.
+    /// The aggregate values.
     pub totals: Vec<Total>,
 }
 
-/// One search and the rows that are truly nearest.
+/// The ground truth of one search.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Truth {
-    /// The vector searched for.
+    /// The query vector.
     pub vector: Vec<f32>,
     /// The nearest rows, nearest first, with the vector attribute.
     pub nearest: Vec<Row>,
 }
 
-/// How good searches were.
+/// The result of a recall measurement.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct RecallReport {
-    /// The share of the true nearest rows that was found, 0 to 1, averaged over the searches; 1 without any.
+    /// Mean recall, 0 to 1; 1 if there were no searches.
     pub recall: f64,
-    /// Rows that an exact search found, averaged.
+    /// Mean result count of the exact searches.
     pub exhaustive_count: f64,
-    /// Rows that a search as it is by default found, averaged.
+    /// Mean result count of the searches with default settings.
     pub ann_count: f64,
-    /// Each search; only if asked for.
+    /// The ground truth of each search, if requested.
     pub truth: Option<Vec<Truth>>,
 }
 
-/// What one question found.
+/// The result of one subquery.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Found {
     /// Winners in order.
     Rows(Vec<Row>),
-    /// Numbers over all rows, with their names.
+    /// Ungrouped aggregates, with their labels.
     Totals(Vec<(Arc<str>, Total)>),
-    /// Numbers of each group, by ascending key.
+    /// Grouped aggregates, by ascending key.
     Groups {
         /// Names of the parts of a key.
         keys: Arc<[Arc<str>]>,
-        /// Names of the numbers.
+        /// Labels of the aggregates.
         labels: Arc<[Arc<str>]>,
         /// The groups.
         groups: Vec<Group>,
     },
-    /// How good searches are.
+    /// A recall measurement.
     Recall(RecallReport),
-    /// How the request would be answered.
+    /// The query plan.
     Plan(String),
 }
 
 impl Found {
-    /// Its rows; none where it is numbers.
+    /// Returns the rows; empty for other kinds of result.
     pub fn into_rows(self) -> Vec<Row> {
         match self {
             Self::Rows(rows) => rows,
@@ -179,16 +179,16 @@ impl Found {
     }
 }
 
-/// The answers to all questions of a request, of one state.
+/// The results of all subqueries of a request, read from one state.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Answers {
-    /// One for each question, in order.
+    /// A result per subquery, in order.
     pub found: Vec<Found>,
-    /// What they covered and cost together.
+    /// Combined coverage and cost.
     pub coverage: Coverage,
-    /// What could not be read; `None` where nothing is missing.
+    /// Unreadable segments; `None` if the results are complete.
     pub degraded: Option<Degraded>,
-    /// Where the next page begins; `None` where there is none, or where the question was for no page.
+    /// The cursor of the next page; `None` on the last page or without pagination.
     pub next: Option<Cursor>,
 }
 
@@ -204,7 +204,7 @@ impl From<Reply> for Answers {
 }
 
 impl From<Answers> for Reply {
-    /// The rows of the first question.
+    /// Takes the rows of the first subquery.
     fn from(answers: Answers) -> Self {
         let rows = answers.found.into_iter().next().map(Found::into_rows);
         let rows = rows.unwrap_or_default();

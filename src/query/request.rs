@@ -8,16 +8,16 @@ use crate::types::document::RawValue;
 use crate::types::filter::Filter;
 use crate::types::{DistanceMetric, NamespaceId, WalSeq};
 
-/// How a query is to be ranked.
+/// The ranking of a query.
 #[derive(Debug, Clone, PartialEq)]
 pub enum RankBy {
-    /// Nearest vectors, ascending distance. `exact` is `kNN`, else `ANN` (both exact in this version).
+    /// Nearest vectors by ascending distance: `kNN` if `exact`, otherwise `ANN`.
     Vector {
         /// The vector attribute's name.
         attribute: String,
         /// The query: `Numbers`, or `String` holding base64 of little-endian f32.
         vector: RawValue,
-        /// Whether `kNN` was asked for; it needs a filter.
+        /// Whether `kNN` was requested, which requires a filter.
         exact: bool,
     },
     /// By attributes or `id`, then by id ascending.
@@ -28,12 +28,12 @@ pub enum RankBy {
     Id,
 }
 
-/// An expression that gives a row a score; none is ever negative.
+/// A scoring expression. Scores are never negative.
 #[derive(Debug, Clone, PartialEq)]
 pub enum ScoreExpr {
     /// 1 where the filter matches, else 0.
     Filter(Filter),
-    /// The dot product of a sparse vector attribute with a sparse vector; what is not above 0 is not found.
+    /// The dot product with a sparse vector attribute; only positive products match.
     Sparse {
         /// The attribute.
         attribute: String,
@@ -46,12 +46,12 @@ pub enum ScoreExpr {
         attribute: String,
         /// The query: text, or a list of texts.
         query: RawValue,
-        /// Whether the last token is what others begin with.
+        /// Whether the last token is a prefix.
         last_as_prefix: bool,
     },
-    /// The value of a numeric attribute; of a datetime its milliseconds.
+    /// The value of a numeric attribute, or a datetime in milliseconds.
     Attribute(String),
-    /// How far an attribute is from a value of its type; of datetimes in milliseconds.
+    /// The distance of an attribute from a value of its type; in milliseconds for datetimes.
     Dist {
         /// The attribute.
         attribute: String,
@@ -60,11 +60,11 @@ pub enum ScoreExpr {
     },
     /// The sum.
     Sum(Vec<ScoreExpr>),
-    /// The largest, and no less than `floor`.
+    /// The maximum of the clauses and `floor`.
     Max {
         /// Clauses.
         clauses: Vec<ScoreExpr>,
-        /// A number among them.
+        /// A constant operand.
         floor: Option<f64>,
     },
     /// A clause times a weight, which is not negative.
@@ -76,14 +76,14 @@ pub enum ScoreExpr {
     },
     /// `x^e / (x^e + m^e)`: grows from 0 towards 1.
     Saturate {
-        /// What `x` is; below 0 it counts as 0.
+        /// The input `x`; negative values count as 0.
         clause: Box<ScoreExpr>,
         /// `m` and `e`.
         curve: Curve,
     },
     /// `m^e / (x^e + m^e)`: falls from 1 towards 0.
     Decay {
-        /// What `x` is.
+        /// The input `x`.
         clause: Box<ScoreExpr>,
         /// `m` and `e`.
         curve: Curve,
@@ -93,15 +93,15 @@ pub enum ScoreExpr {
 /// The shape of `Saturate` and `Decay`.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Curve {
-    /// Where the curve is at one half; above 0.
+    /// The input at which the curve is 0.5; positive.
     pub midpoint: f64,
     /// Whether the midpoint was given as a duration, in milliseconds here.
     pub is_duration: bool,
-    /// How steep it is; above 0.
+    /// The steepness; positive.
     pub exponent: f64,
 }
 
-/// A value computed for each row of an answer.
+/// A value computed for each result row.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Compute {
     /// The distance of a vector attribute from a vector, by the namespace's metric.
@@ -113,27 +113,27 @@ pub enum Compute {
     },
     /// A score.
     Score(ScoreExpr),
-    /// The parts of a text that say most about a query.
+    /// The text fragments most relevant to a query.
     Highlight {
         /// The attribute.
         attribute: String,
-        /// How they are chosen and told.
+        /// Fragment selection and output options.
         form: HighlightForm,
-        /// What they are ranked by instead of the query's ranking; `$fragment` is the attribute.
+        /// Overrides the query's ranking for fragments; `$fragment` refers to the attribute.
         rank_by: Option<ScoreExpr>,
     },
 }
 
-/// How many rows of an answer may be alike.
+/// A limit on result rows per group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LimitPer {
-    /// Rows are alike where all of these are equal, or missing in both.
+    /// The grouping attributes; missing values compare equal.
     pub attributes: Vec<String>,
-    /// Most rows that are alike.
+    /// Maximum rows per group.
     pub limit: usize,
 }
 
-/// One key of an order.
+/// A sort key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OrderKey {
     /// Attribute name, or `id`.
@@ -142,7 +142,7 @@ pub struct OrderKey {
     pub descending: bool,
 }
 
-/// Which attributes come back with each row; the id always does.
+/// The attributes returned with each row. The id is always returned.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub enum Include {
     /// None.
@@ -150,106 +150,106 @@ pub enum Include {
     Nothing,
     /// All, vectors included.
     Everything,
-    /// These; an unknown name is an error.
+    /// Only these; an unknown name is an error.
     Only(Vec<String>),
     /// All but these; unknown names are ignored.
     Except(Vec<String>),
 }
 
-/// How fresh an answer must be.
+/// The read consistency level.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Consistency {
     /// Sees every write acknowledged before the request arrived.
     #[default]
     Strong,
-    /// At most this stale, by this node's monotonic clock, seconds.
+    /// Bounded staleness, measured by this node's monotonic clock.
     Eventual {
-        /// Oldest acceptable probe, seconds.
+        /// Maximum age of the last probe, in seconds.
         max_staleness_seconds: u64,
     },
     /// Sees at least this sequence.
     Session {
-        /// The sequence a write reply gave.
+        /// The sequence returned by a write.
         min_seq: WalSeq,
     },
 }
 
-/// Whether a question is for one page of a longer answer.
+/// The pagination mode of a query.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub enum Paging {
-    /// It is not.
+    /// No pagination.
     #[default]
     Off,
-    /// The first page; the answer says how to go on.
+    /// The first page; the response carries a cursor.
     First,
-    /// What comes after this place of the order: a key as the page before gave it.
+    /// The page after this sort key, which the previous page returned.
     After(Arc<[u8]>),
 }
 
 impl Paging {
-    /// Whether there are pages.
+    /// Whether the query is paginated.
     pub fn is_on(&self) -> bool {
         *self != Self::Off
     }
 }
 
-/// A state of the past that is asked for by its place in the log.
+/// A historical state, identified by its log position.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AsOf {
-    /// The last entry that it knows.
+    /// The last entry included.
     pub seq: WalSeq,
-    /// Of which namespace: a name may mean another one by now. `None`: of the one that the name means.
+    /// The namespace id, as names can be reused. `None` for the namespace that currently has the name.
     pub namespace: Option<NamespaceId>,
 }
 
-/// One query.
+/// A row query.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Query {
     /// The ranking.
     pub rank_by: RankBy,
-    /// Most rows to return, 1 to 10,000.
+    /// Maximum rows to return, 1 to 10,000.
     pub limit: usize,
-    /// How many of them may be alike.
+    /// The per-group limit.
     pub per: Option<LimitPer>,
     /// Rows to skip first.
     pub offset: usize,
-    /// Whether the rows are a page of all that match.
+    /// The pagination mode.
     pub paging: Paging,
     /// The filter.
     pub filter: Option<Filter>,
     /// Attributes to return.
     pub include: Include,
-    /// Values to compute, with their names in the answer.
+    /// Values to compute, with their names in the response.
     pub compute: Vec<(String, Compute)>,
     /// `distance_metric`, which must equal the namespace's.
     pub distance_metric: Option<DistanceMetric>,
     /// Freshness.
     pub consistency: Consistency,
-    /// Whether an answer may leave out segments that cannot be read, and then says so.
+    /// Whether unreadable segments may be skipped and reported in the response.
     pub allow_degraded: bool,
 }
 
-/// What is computed over rows.
+/// An aggregate function.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Fold {
     /// The number of rows.
     Count,
     /// The sum of an attribute's values; missing ones are skipped.
     Sum(String),
-    /// Their mean; none where there are no values.
+    /// The mean; missing if there are no values.
     Mean(String),
-    /// The least of them; none where there are no values.
+    /// The minimum; missing if there are no values.
     Least(String),
-    /// The greatest of them; none where there are no values.
+    /// The maximum; missing if there are no values.
     Greatest(String),
-    /// The value that this share of them, 0 to 1, does not pass, about; none where there are no values.
+    /// The approximate quantile, 0 to 1; missing if there are no values.
     Percentile(String, f64),
 }
 
-/// One part of what tells groups apart.
+/// A component of the group key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupBy {
-    /// Its name in the answer.
+    /// The label in the response.
     pub label: String,
     /// The attribute.
     pub attribute: String,
@@ -257,102 +257,102 @@ pub struct GroupBy {
     pub each: bool,
 }
 
-/// Numbers over rows, of all or of each group.
+/// An aggregation query, optionally grouped.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Aggregate {
-    /// What is computed, with its name in the answer; 1 to 8.
+    /// The aggregate functions with their labels; 1 to 8.
     pub folds: Vec<(String, Fold)>,
-    /// What tells groups apart; none makes one group of all rows.
+    /// The group key; if empty, all rows form one group.
     pub groups: Vec<GroupBy>,
     /// Groups to skip.
     pub offset: usize,
-    /// Most groups to return, 1 to 10,000; the first by their keys.
+    /// Maximum groups to return in key order, 1 to 10,000.
     pub limit: usize,
-    /// Whether the groups are a page of all.
+    /// The pagination mode.
     pub paging: Paging,
-    /// Which rows count.
+    /// The row filter.
     pub filter: Option<Filter>,
 }
 
-/// How many of the true nearest rows are found, over some searches.
+/// A recall measurement over sample searches.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Recall {
-    /// How many searches; of vectors that documents have, picked by `seed`.
+    /// The number of searches; query vectors are sampled from the documents using `seed`.
     pub searches: usize,
-    /// One search by this vector attribute and vector instead.
+    /// An attribute and query vector for a single search, instead of sampling.
     pub rank_by: Option<(String, RawValue)>,
-    /// Rows of each search.
+    /// Results per search.
     pub top_k: usize,
-    /// Which rows are searched.
+    /// The row filter.
     pub filter: Option<Filter>,
-    /// Whether the true nearest rows come back.
+    /// Whether to return the ground truth.
     pub with_truth: bool,
-    /// Picks the vectors.
+    /// The sampling seed.
     pub seed: u64,
 }
 
-/// One question of a request.
+/// A subquery of a request.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Ask {
-    /// Rows in some order. Freshness and `allow_degraded` are those of the request.
+    /// Ranked rows. Consistency and `allow_degraded` come from the request.
     Rows(Query),
-    /// Numbers over rows.
+    /// Aggregates.
     Totals(Aggregate),
-    /// How good searches are.
+    /// A recall measurement.
     Recall(Recall),
 }
 
-/// What rows of several questions are fused by.
+/// The fusion method.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum FuseBy {
-    /// Reciprocal ranks (Cormack, Clarke and Buettcher, 2009): a row scores the sum, over the questions that found it, of
-    /// `weight / (constant + rank)`; ranks begin at 1.
+    /// Reciprocal rank fusion (Cormack, Clarke and Buettcher, 2009): the sum of `weight / (constant + rank)` over the
+    /// subqueries that returned the row. Ranks start at 1.
     Ranks {
         /// Added to each rank; above 0.
         constant: f64,
     },
-    /// Scores, of each question from 0 for its last row to 1 for its first: a row scores the weighted sum.
+    /// The weighted sum of scores, min-max normalized per subquery.
     Scores,
 }
 
-/// How the rows of several questions become one list.
+/// Parameters for fusing subquery results into one list.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Fuse {
-    /// What a row scores.
+    /// The fusion method.
     pub by: FuseBy,
-    /// One for each question, above 0; of scores it may be 0, which leaves the question out.
+    /// A positive weight per subquery. Score fusion also accepts 0, which excludes the subquery.
     pub weights: Vec<f64>,
-    /// Most rows to return.
+    /// Maximum rows to return.
     pub limit: usize,
     /// Rows to skip first; `offset + limit` is at most 10,000.
     pub offset: usize,
 }
 
-/// All that one request asks of one state.
+/// A query request: subqueries that all read one state.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Questions {
-    /// 1 to 16 questions.
+    /// 1 to 16 subqueries.
     pub asks: Vec<Ask>,
-    /// Whether their rows become one list; all questions are for rows then.
+    /// Fuses the results into one list; all subqueries must then be row queries.
     pub fuse: Option<Fuse>,
-    /// Whether to tell how they would be answered, instead of answering.
+    /// Whether to return the plan instead of executing it.
     pub explain: bool,
-    /// Whether rows tell how they came into the answer.
+    /// Whether to attach explanations to result rows.
     pub explain_rows: bool,
-    /// Freshness; where `as_of` is given, of what is known of the namespace's newest state.
+    /// The consistency level; with `as_of`, it applies to the lookup of the namespace's newest state.
     pub consistency: Consistency,
-    /// The state that is asked; `None` for one as fresh as `consistency` says.
+    /// The historical state to read; `None` for one as fresh as `consistency` requires.
     pub as_of: Option<AsOf>,
-    /// Whether an answer may leave out segments that cannot be read, and then says so.
+    /// Whether unreadable segments may be skipped and reported in the response.
     pub allow_degraded: bool,
-    /// How segments are searched, where it can be so; `None` for what costs least.
+    /// The plan to force where it applies; `None` for the cheapest.
     pub plan: Option<Plan>,
-    /// The share of the nearest rows that approximate searches are to find on average; `None` for 0.98.
+    /// The target mean recall of approximate searches; `None` for 0.98.
     pub target_recall: Option<f64>,
 }
 
 impl ScoreExpr {
-    /// The clauses directly below.
+    /// The direct subclauses.
     fn children(&self) -> &[ScoreExpr] {
         match self {
             Self::Filter(_)
@@ -367,7 +367,7 @@ impl ScoreExpr {
         }
     }
 
-    /// What it asks of the text of an attribute, or of `$fragment`.
+    /// The text queries on attribute `name` or on `$fragment`.
     pub fn texts_of<'a>(&'a self, name: &str) -> Vec<(&'a RawValue, bool)> {
         match self {
             Self::Text {
@@ -385,13 +385,13 @@ impl ScoreExpr {
         }
     }
 
-    /// How many clauses it has, itself included.
+    /// Counts the clauses, including this one.
     fn clauses(&self) -> usize {
         let below = self.children().iter().map(Self::clauses);
         1 + below.sum::<usize>()
     }
 
-    /// How many patterns its filters have.
+    /// Counts the patterns in its filters.
     fn patterns(&self) -> usize {
         match self {
             Self::Filter(filter) => filter.patterns(),
@@ -401,7 +401,7 @@ impl ScoreExpr {
 }
 
 impl Ask {
-    /// Whether it is for a page of a longer answer.
+    /// The pagination mode.
     pub fn paging(&self) -> &Paging {
         match self {
             Self::Rows(query) => &query.paging,
@@ -432,12 +432,12 @@ impl Ask {
         scores
     }
 
-    /// How many clauses its scores have.
+    /// Counts the clauses in its scores.
     pub fn clauses(&self) -> usize {
         self.scores().into_iter().map(ScoreExpr::clauses).sum()
     }
 
-    /// How many patterns it asks to be matched.
+    /// Counts the patterns in its filter and scores.
     pub fn patterns(&self) -> usize {
         let filter = match self {
             Self::Rows(query) => &query.filter,

@@ -1,7 +1,7 @@
-//! Numbers over rows: counts and sums, of all rows or of each group, in memory bounded by the groups asked for.
+//! Aggregation, grouped or not, in memory bounded by the number of groups requested.
 //!
-//! Parts of a scan are merged, and give what one scan of everything would: sums are exact, and a part
-//! keeps the first groups by key, of which no other part can make more than the first.
+//! Merging partial results equals a single scan: sums are exact, and each part keeps its first groups by key, which include all
+//! of its groups that are among the first globally.
 
 mod groups;
 mod indexed;
@@ -45,7 +45,7 @@ enum BoundFold {
 }
 
 impl BoundFold {
-    /// The attribute whose values it is made from.
+    /// The input attribute.
     fn attribute(self) -> Option<AttrId> {
         match self {
             Self::Count => None,
@@ -66,24 +66,24 @@ struct BoundGroup {
     each: bool,
 }
 
-/// What to compute, bound to a schema.
+/// An aggregation bound to a schema.
 #[derive(Debug, Clone, PartialEq)]
 pub struct BoundTotals {
     folds: Vec<BoundFold>,
     labels: Arc<[Arc<str>]>,
     groups: Vec<BoundGroup>,
     keys: Arc<[Arc<str>]>,
-    /// Groups that are not in the answer.
+    /// Groups to skip.
     offset: usize,
-    /// Most groups that are kept: of a page one more than is given, which tells whether it is the last.
+    /// Maximum groups kept, including one extra when paginating to detect the last page.
     limit: usize,
     paged: bool,
-    /// Which rows count; of a page those of groups before it are left out by it.
+    /// The row filter, which also excludes the groups of earlier pages.
     pub filter: Option<BoundFilter>,
 }
 
 impl BoundTotals {
-    /// Binds numbers over rows. Errors: `InvalidRequest` for what the schema or the limits forbid.
+    /// Binds an aggregation. Errors: `InvalidRequest` if it violates the schema or a limit.
     pub fn bind(asked: &Aggregate, schema: &NamespaceSchema) -> Result<Self> {
         let between = |what: &str, range: std::ops::RangeInclusive<usize>, found: usize| {
             let (least, most) = (range.start(), range.end());
@@ -142,14 +142,14 @@ impl BoundTotals {
         self.groups.iter().map(|group| group.attr)
     }
 
-    /// The attributes that are looked at, besides those of the filter.
+    /// The attributes read, apart from the filter's.
     pub fn attributes(&self) -> impl Iterator<Item = AttrId> + '_ {
         let folds = self.folds.iter().filter_map(|fold| fold.attribute());
         self.groups.iter().map(|group| group.attr).chain(folds)
     }
 }
 
-/// The keys that pages of groups follow. Errors: `InvalidRequest` for groups that have no pages.
+/// The pagination keys. Errors: `InvalidRequest` if the grouping cannot be paginated.
 fn page_keys(groups: &[BoundGroup]) -> Result<Vec<PageKey>> {
     let refused = |why: &str| Error::invalid(format!("`cursor` needs groups: {why}"));
     if groups.is_empty() {
@@ -232,16 +232,16 @@ fn bind_group(group: &GroupBy, schema: &NamespaceSchema) -> Result<BoundGroup> {
     })
 }
 
-/// Numbers over the rows offered so far.
+/// The aggregates of the rows offered so far.
 #[derive(Debug, Clone)]
 pub struct Totals {
     plan: Arc<BoundTotals>,
-    /// One with an empty key where there is but one group.
+    /// An ungrouped aggregation has a single group with an empty key.
     groups: Groups,
 }
 
 impl Totals {
-    /// Begins with no rows.
+    /// Creates empty aggregates.
     pub fn new(plan: Arc<BoundTotals>) -> Self {
         Self {
             groups: Groups::new(plan.folds.len()),
@@ -249,7 +249,7 @@ impl Totals {
         }
     }
 
-    /// Adds rows by their number alone, all of which count; returns whether that is all that matters, else adds none.
+    /// Adds `n_rows` matching rows if the plan needs only their count; otherwise adds nothing and returns `false`.
     pub fn offer_count(&mut self, n_rows: usize) -> bool {
         let plan = Arc::clone(&self.plan);
         let counted =
@@ -264,7 +264,7 @@ impl Totals {
         counted
     }
 
-    /// Adds the rows of a batch that are in `mask`. Errors: `InvalidRequest` where the keys of the groups
+    /// Adds the rows of a batch that are in `mask`. Errors: `InvalidRequest` if the keys of the groups
     /// take too much memory.
     pub fn offer_rows(&mut self, batch: &RecordBatch, mask: &RowMask) -> Result<()> {
         let plan = Arc::clone(&self.plan);
@@ -311,7 +311,7 @@ impl Totals {
         Ok(())
     }
 
-    /// The one group there is without keys.
+    /// The single group of an ungrouped aggregation.
     fn all(&mut self, plan: &BoundTotals) -> &mut [Running] {
         if self.groups.len() == 0 {
             self.groups.insert(Arc::default(), begin(plan));
@@ -338,13 +338,13 @@ impl Totals {
         Ok(())
     }
 
-    /// Whether a group with a new key is among the first.
+    /// Whether a new key falls within the group limit.
     fn enters(&self, plan: &BoundTotals, key: &[u8]) -> bool {
         let full = self.groups.len() >= plan.limit;
         !full || self.groups.last_key().is_some_and(|last| key < last)
     }
 
-    /// Lets go what is beyond the limit. Errors: `InvalidRequest` where the keys that stay take too much memory.
+    /// Evicts the group beyond the limit. Errors: `InvalidRequest` if the remaining keys take too much memory.
     fn cut(&mut self, plan: &BoundTotals) -> Result<()> {
         if self.groups.len() > plan.limit {
             self.groups.pop_last();
@@ -358,7 +358,7 @@ impl Totals {
         Ok(())
     }
 
-    /// Takes over what another part of the same scan found. Errors: as `offer_rows`.
+    /// Merges a partial result of the same scan. Errors: as `offer_rows`.
     pub fn merge(&mut self, other: Self) -> Result<()> {
         if self.groups.len() == 0 {
             self.groups = other.groups;
@@ -381,9 +381,9 @@ impl Totals {
         Ok(())
     }
 
-    /// Gives the numbers, and the place of the last group where they are a page and more groups follow.
+    /// Returns the aggregates, and the last group's key if another page follows.
     ///
-    /// Errors: `InvalidRequest` where a sum is beyond the largest float.
+    /// Errors: `InvalidRequest` if a float sum overflows.
     pub fn finish(mut self) -> Result<(Found, Option<Arc<[u8]>>)> {
         let plan = Arc::clone(&self.plan);
         let is_last = self.groups.len() < plan.limit;
@@ -448,7 +448,7 @@ fn totals_of(group: &[Running], plan: &BoundTotals) -> Result<Vec<Total>> {
     group.iter().zip(plan.labels.iter()).map(total).collect()
 }
 
-/// What a number is made from, in one batch.
+/// The input of an aggregate in one batch.
 enum FoldColumn<'a> {
     Count,
     Column(Option<ScalarColumn<'a>>),
@@ -498,7 +498,7 @@ fn add(group: &mut [Running], folds: &[FoldColumn<'_>], row: usize) {
     }
 }
 
-/// A part of the keys, in one batch.
+/// A group key column in one batch.
 enum KeyColumn<'a> {
     Single(Option<ScalarColumn<'a>>),
     Each(Option<(&'a ListArray, Option<ScalarColumn<'a>>)>),
@@ -529,7 +529,7 @@ impl<'a> KeyColumn<'a> {
     }
 }
 
-/// Room that all rows of a batch share.
+/// Buffers reused across the rows of a batch.
 #[derive(Default)]
 struct Scratch {
     key: Vec<u8>,

@@ -13,7 +13,7 @@ use crate::store::cache::Admission;
 use crate::types::{AttrId, DistanceMetric};
 use crate::vector::ivf::Slots;
 
-/// Scan codes that are read at once to learn where all rows lie.
+/// Bytes of scan codes per read when building the row-to-slot map.
 const SLOTS_READ_BYTES: u64 = 4 << 20;
 
 /// The codes of one cluster.
@@ -26,7 +26,7 @@ pub struct ClusterCodes {
 }
 
 impl ClusterCodes {
-    /// The same, borrowed.
+    /// Borrows the codes.
     pub fn as_codes(&self) -> Codes<'_> {
         Codes {
             scan: &self.scan,
@@ -36,8 +36,8 @@ impl ClusterCodes {
 }
 
 impl SegmentReader {
-    /// Opens the clusters of a vector attribute: one read where the cache does not have them. `None` where the segment
-    /// has no index of the attribute. Errors: as `footer`, and of the cache. Cancel safe.
+    /// Opens the clusters of a vector attribute, with one read on a cache miss. `None` if the attribute has no index.
+    /// Errors: as `footer`, and from the cache. Cancel safe.
     pub async fn clusters(
         &self,
         attr: AttrId,
@@ -68,7 +68,7 @@ impl SegmentReader {
         Ok(Some(clusters))
     }
 
-    /// The clusters of a vector attribute, where the cache has them.
+    /// The clusters of a vector attribute, if cached.
     pub fn cached_clusters(&self, attr: AttrId) -> Option<Arc<VectorClusters>> {
         self.cache()
             .decoded_by((self.shortcuts(), attr.0), || self.key_of_clusters(attr))
@@ -78,7 +78,7 @@ impl SegmentReader {
         format!("{}#{}", self.path(), attr.0).into()
     }
 
-    /// Fetches the codes of some clusters, in their order. Errors: as `footer`, and of the cache. Cancel safe.
+    /// Fetches the codes of the `wanted` clusters, in that order. Errors: as `footer`, and from the cache. Cancel safe.
     pub async fn cluster_codes(
         &self,
         clusters: &VectorClusters,
@@ -95,7 +95,7 @@ impl SegmentReader {
             .collect())
     }
 
-    /// Fetches the row codes of some clusters, in their order. Errors: as `footer`, and of the cache. Cancel safe.
+    /// Fetches the row codes of the `wanted` clusters, in that order. Errors: as `footer`, and from the cache. Cancel safe.
     pub async fn row_codes(
         &self,
         clusters: &VectorClusters,
@@ -106,14 +106,14 @@ impl SegmentReader {
         self.codes(clusters, &ranges).await
     }
 
-    /// Fetches codes, each cut out of the piece that it is kept in, in the order of `ranges`.
+    /// Fetches codes in the order of `ranges`, slicing each from its cached piece.
     async fn codes(&self, clusters: &VectorClusters, ranges: &[Range<u64>]) -> Result<Vec<Bytes>> {
         let opened = self.opened().await?;
         let pieces = ranges.iter().map(|codes| clusters.piece_of(codes));
         let mut pieces: Vec<_> = pieces.collect();
         pieces.sort_unstable_by_key(|piece| piece.start);
         pieces.dedup();
-        // However much it is: the next query wants some of it again.
+        // Cache regardless of size: the next query will reuse some of it.
         let found = self.index_pieces(&opened, &pieces, Admission::Keep).await?;
         let cut = |codes: &Range<u64>| {
             let at = pieces.partition_point(|piece| piece.end <= codes.start);
@@ -123,8 +123,8 @@ impl SegmentReader {
         Ok(ranges.iter().map(cut).collect())
     }
 
-    /// Where each row lies in the clusters of a vector attribute: all scan codes are read for it, once while it is in memory.
-    /// Errors: as `footer`, and of the cache. Cancel safe.
+    /// The row-to-slot map of a vector attribute. Building it reads all scan codes, so it is cached.
+    /// Errors: as `footer`, and from the cache. Cancel safe.
     pub async fn slots(&self, attr: AttrId, clusters: &VectorClusters) -> Result<Arc<Slots>> {
         let opened = self.opened().await?;
         let key: Arc<str> = format!("{}#{}/slots", opened.footer.key(), attr.0).into();

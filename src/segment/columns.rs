@@ -1,4 +1,4 @@
-//! Columns of some rows or all, in windows: a few are fetched ahead while one is decoded.
+//! Windowed column reads: a few windows are prefetched while one is decoded.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -14,26 +14,26 @@ use crate::runtime::Permit;
 use crate::store::cache::{Purpose, ScanShare};
 use crate::types::AttrId;
 
-/// Decompressed bytes of one window, about: what one decoder holds.
+/// Approximate decompressed size of a window, which one decoder holds.
 const WINDOW_BYTES: u64 = 8 << 20;
-/// Windows under way at once.
+/// Windows in flight.
 const WINDOWS_AT_ONCE: usize = 3;
-/// Rows of a page: a window is made of whole ones, so that none is decoded twice.
+/// Rows per page. Windows consist of whole pages, so none is decoded twice.
 const PAGE_ROWS: u32 = 1_024;
-/// Most rows of one window.
+/// Maximum rows per window.
 const WINDOW_ROWS_MAX: u32 = 128 << 10;
 
-/// The numbers of the rows of a batch, ascending.
+/// The sorted row numbers of a batch.
 #[derive(Debug, Clone)]
 pub enum BatchRows {
-    /// A run.
+    /// A contiguous range.
     Run(Range<u32>),
-    /// A part of a list.
+    /// A slice of a list.
     List(Arc<[u32]>, Range<usize>),
 }
 
 impl BatchRows {
-    /// All of a list.
+    /// Wraps a whole list.
     pub fn all(rows: &Arc<[u32]>) -> Self {
         Self::List(Arc::clone(rows), 0..rows.len())
     }
@@ -51,7 +51,7 @@ impl BatchRows {
         self.len() == 0
     }
 
-    /// The number in the segment of the batch's row `at`.
+    /// The segment row number of batch row `at`.
     pub fn number(&self, at: usize) -> Option<u32> {
         match self {
             Self::Run(run) => {
@@ -67,7 +67,7 @@ impl BatchRows {
         let count = count.min(self.len());
         match self {
             Self::Run(run) => {
-                // No more than the run has, which is counted in u32.
+                // Bounded by the run's length, a u32.
                 let middle = run.start + count as u32;
                 let front = run.start..middle;
                 run.start = middle;
@@ -90,30 +90,29 @@ impl BatchRows {
     }
 }
 
-/// Some rows of a segment, in the layout of `rows`.
+/// A batch of segment rows, in the layout of `rows`.
 #[derive(Debug, Clone)]
 pub struct SegmentBatch {
-    /// Which rows.
+    /// The row numbers.
     pub rows: BatchRows,
-    /// Their columns: first `id`, or `format::segment::ROW_COLUMN` where ids were not asked for. Attributes
-    /// that the segment does not have are missing, which reads as null.
+    /// The columns, starting with `id`, or `format::segment::ROW_COLUMN` if ids were not requested. Attributes the segment
+    /// lacks are omitted and read as null.
     pub batch: RecordBatch,
 }
 
 impl SegmentReader {
-    /// Reads the ids of all rows, part by part; nothing that is read stays in the cache. Errors and cancel safety: as `columns`.
+    /// Streams the ids of all rows without caching them. Errors and cancel safety: as `columns`.
     pub async fn id_columns(&self) -> Result<BoxStream<'static, Result<ArrayRef>>> {
         let ids = |found: SegmentBatch| rows::detached(rows::id_column(&found.batch));
         let passing_by = Purpose::Scan(ScanShare::new(0));
         self.columns(&[], true, None, &passing_by, ids).await
     }
 
-    /// Reads attributes of `rows` (ascending), or of all rows, and hands each batch to `each` on the compute
-    /// pool; the results come in the order of the rows. `purpose` decides what stays in the cache.
+    /// Reads attributes of the sorted `rows`, or of all rows, and calls `each` per batch on the compute pool. Results are in
+    /// row order. `purpose` controls cache admission.
     ///
-    /// A few windows of about 8 MiB are in flight, whatever the segment's size. Errors: as `footer` and of
-    /// the cache; `Corrupted` naming the object if it does not decode; what `each` gives. Cancel safe: drop
-    /// the stream.
+    /// A few windows of about 8 MiB are in flight, whatever the segment's size. Errors: as `footer` and from the cache;
+    /// `Corrupted` naming the object if it does not decode; from `each`. Cancel safe: drop the stream.
     pub async fn columns<T, F>(
         &self,
         attrs: &[AttrId],
@@ -157,8 +156,8 @@ impl SegmentReader {
         Ok(results.boxed())
     }
 
-    /// Memory for one window of a scan. What is read for the rows of an answer is the caller's to count, and merges have
-    /// bounds of their own: they hold windows of one segment while they wait for those of another.
+    /// Reserves memory for one scan window. Callers account for result rows themselves. Merges have their own limits, as they
+    /// hold one segment's windows while waiting for another's.
     pub(super) async fn work(&self, bytes: u64, purpose: &Purpose) -> Result<Option<Permit>> {
         match purpose {
             Purpose::Scan(_) if !self.is_in_background() => {
@@ -187,7 +186,7 @@ impl SegmentReader {
             rows,
             results: Vec::new(),
         };
-        // At first it only tells what it needs.
+        // The first step only requests ranges.
         let mut n_bytes = 0;
         loop {
             let each = Arc::clone(&each);
@@ -201,7 +200,7 @@ impl SegmentReader {
                 return Ok(window.results);
             };
             let bytes = self.parquet(opened, &ranges, purpose).await?;
-            // Compressed: some times as many once they are decoded.
+            // Allow for expansion on decompression.
             n_bytes += 4 * bytes.iter().map(|bytes| bytes.len() as u64).sum::<u64>();
             window.read.feed(ranges, bytes)?;
         }
@@ -211,13 +210,13 @@ impl SegmentReader {
 /// A window that is being read.
 struct Window<T> {
     read: ColumnRead,
-    /// The rows that are still to come.
+    /// The remaining rows.
     rows: BatchRows,
     results: Vec<T>,
 }
 
 impl<T> Window<T> {
-    /// Decodes what is there; gives the ranges that are needed to go on, `None` at the end.
+    /// Decodes the fetched bytes; returns the ranges needed next, or `None` when done.
     fn decode(
         &mut self,
         each: impl Fn(SegmentBatch) -> Result<T>,
@@ -235,7 +234,7 @@ impl<T> Window<T> {
     }
 }
 
-/// Cuts rows into windows of whole pages whose columns take about `WINDOW_BYTES`.
+/// Splits rows into windows of whole pages, about `WINDOW_BYTES` each.
 fn windows(mut rows: BatchRows, row_bytes: u64) -> Vec<BatchRows> {
     let page_bytes = row_bytes.max(1).saturating_mul(u64::from(PAGE_ROWS));
     let pages_max = u64::from(WINDOW_ROWS_MAX / PAGE_ROWS);
@@ -254,7 +253,7 @@ fn windows(mut rows: BatchRows, row_bytes: u64) -> Vec<BatchRows> {
     windows
 }
 
-/// How many of these rows lie in the first `pages` pages that they touch; at least one.
+/// Counts the rows in the first `pages` pages they touch; at least one.
 fn in_pages(rows: &[u32], pages: u32) -> u32 {
     let (mut touched, mut last) = (0, None);
     let mut count = 0;

@@ -1,4 +1,4 @@
-//! Filters on ids: their rows from the blocks of ids.
+//! Evaluates id filters using the id blocks.
 
 use super::reader::SegmentReader;
 use crate::error::Result;
@@ -7,25 +7,25 @@ use crate::format::segment::{Footer, RowOrder};
 use crate::store::cache::Purpose;
 use crate::types::{DocId, Value};
 
-/// Leaves of a filter that are looked up: each takes a bitmap. A filter with more is evaluated row by row.
+/// Maximum leaves looked up, as each needs a bitmap. Larger filters are evaluated row by row.
 const LEAVES_MAX: usize = 16;
 
-/// What a leaf says of ids.
+/// A predicate on ids.
 #[derive(Debug)]
 enum IdTest {
-    /// One of these.
+    /// Set membership.
     Among(Vec<DocId>),
-    /// Below one.
+    /// Less than `id`.
     Before {
         id: DocId,
-        /// Or the one itself.
+        /// Whether the bound is inclusive.
         or_equal: bool,
-        /// All others instead.
+        /// Whether the result is negated.
         turned: bool,
     },
 }
 
-/// The leaves of a filter about ids whose rows can be looked up; none where they are many.
+/// The id leaves of a filter that can be looked up; empty if there are too many.
 pub(super) fn leaves(filter: &BoundFilter) -> Vec<BoundFilter> {
     let mut found = Vec::new();
     collect(filter, &mut found);
@@ -112,7 +112,7 @@ fn id_of(operand: &Value) -> Option<DocId> {
 }
 
 impl SegmentReader {
-    /// Finds the rows of leaves about ids, each with its leaf. Errors: as `find`. Cancel safe.
+    /// Returns each id leaf with its matching rows. Errors: as `find`. Cancel safe.
     pub(super) async fn rows_of_ids(
         &self,
         footer: &Footer,
@@ -146,9 +146,9 @@ impl SegmentReader {
         Ok(found)
     }
 
-    /// The rows whose id is below this one, or with `or_equal` no higher: one block of ids is read.
+    /// The rows with an id below `id`, inclusive if `or_equal` is set. Reads one id block.
     async fn rows_before(&self, footer: &Footer, id: &DocId, or_equal: bool) -> Result<RowMask> {
-        // Rows are in the order of ids, so those before one are the first.
+        // Rows are sorted by id, so the matches form a prefix.
         let RowOrder::Ids = footer.row_order();
         let n_rows = footer.rows() as usize;
         let Some(range) = footer.id_block_before(id) else {

@@ -1,8 +1,7 @@
-//! Segments in a store: any part of their two files, fetched through the block cache and proved.
+//! Segment reads: any part of a segment's two files, fetched through the block cache and verified.
 //!
-//! Owns: when the footer is fetched and kept, which bytes are asked for together, how many are in flight.
-//! Must not know: the log, which rows are live, what a query wants. Read `reader.rs` first; what the bytes
-//! mean is `format/segment`.
+//! Owns: footer fetching and caching, request batching, limits on bytes in flight.
+//! Must not know: the log, which rows are live, query semantics. Read `reader.rs` first; the encoding is in `format/segment`.
 
 mod clusters;
 mod columns;

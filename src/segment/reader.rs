@@ -1,4 +1,4 @@
-//! The way into one segment: its footer, read when it is not in memory, and finding rows by id.
+//! The segment reader: lazy footer loading and row lookup by id.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -17,14 +17,14 @@ use crate::store::cache::{Admission, BlockCache, CachedFile, Purpose, Shortcuts}
 use crate::store::{Bucket, StoreKind};
 use crate::types::DocId;
 
-/// Blocks of ids fetched at once: 64 KiB each, so a lookup of many ids holds 32 MiB at most.
+/// Id blocks per fetch. At 64 KiB each, a large lookup holds at most 32 MiB.
 const ID_BLOCKS_AT_ONCE: usize = 256;
-/// Such fetches under way at once.
+/// Id fetches in flight.
 const ID_FETCHES_AT_ONCE: usize = 2;
-/// Blocks of ids fetched before it is known whether they are needed.
+/// Maximum id blocks to prefetch speculatively.
 const ID_BLOCKS_AHEAD: usize = 32;
 
-/// Reads one segment. Its footer is kept by the cache, which may let it go between two uses.
+/// Reads one segment. The footer lives in the cache and may be evicted between uses.
 #[derive(Clone)]
 pub struct SegmentReader(Arc<Inner>);
 
@@ -34,12 +34,12 @@ struct Inner {
     cache: Arc<BlockCache>,
     compute: Arc<ComputePool>,
     segment: Arc<Segment>,
-    /// The name that the cache keeps the footer under.
+    /// The footer's cache key.
     path: Arc<str>,
     shortcuts: Arc<Shortcuts>,
     /// Held while the footer is read.
     opening: Arc<Mutex<()>>,
-    /// Whether it computes behind what somebody waits for.
+    /// Whether CPU work runs at background priority.
     in_background: bool,
 }
 
@@ -51,7 +51,7 @@ pub(super) struct Opened {
 }
 
 impl SegmentReader {
-    /// Makes a reader; it asks for nothing until it is used.
+    /// Creates a reader without doing any IO.
     pub fn new(
         bucket: Arc<dyn Bucket>,
         cache: Arc<BlockCache>,
@@ -70,7 +70,7 @@ impl SegmentReader {
         }))
     }
 
-    /// The same reader for work that nobody waits for: it computes on the threads for that.
+    /// Returns a copy that runs CPU work on the background threads.
     pub fn in_background(&self) -> Self {
         Self(Arc::new(Inner {
             in_background: true,
@@ -78,24 +78,24 @@ impl SegmentReader {
         }))
     }
 
-    /// The segment as the state named it when this reader was made; its deletions may have grown since.
+    /// The segment's metadata as of this reader's creation; more rows may have been deleted since.
     pub fn segment(&self) -> &Arc<Segment> {
         &self.0.segment
     }
 
-    /// Gives the footer: one ranged read where the cache does not have it.
+    /// Returns the footer, with one ranged read on a cache miss.
     ///
-    /// Callers at the same time share that read; after an error the next of them tries again. A footer
-    /// whose hash is wrong is fetched once more. Errors: `Corrupted` naming the object; `Unavailable`
-    /// with code `object_missing` where it is gone, or of the store. Cancel safe.
+    /// Concurrent callers share that read; after an error the next one retries. A hash mismatch triggers one reread.
+    /// Errors: `Corrupted` naming the object; `Unavailable` with code `object_missing` if it is gone; from the store.
+    /// Cancel safe.
     pub async fn footer(&self) -> Result<Arc<Footer>> {
         Ok(Arc::clone(&self.opened().await?.footer))
     }
 
-    /// Finds the rows of ids, in the order of the ids; `None` where the segment does not hold one.
+    /// Looks up the row of each id, in input order; `None` for ids not in the segment.
     ///
-    /// Ids outside the segment's range cost nothing, those that the filter rules out one footer at most.
-    /// Errors: as `footer`, and of the cache. Cancel safe.
+    /// Ids outside the segment's range cost no IO; those the id filter rejects cost at most a footer read.
+    /// Errors: as `footer`, and from the cache. Cancel safe.
     pub async fn find(&self, ids: &[DocId]) -> Result<Vec<Option<u32>>> {
         let (mut rows, bounds) = (vec![None; ids.len()], self.id_bounds());
         let (places, within): (Vec<usize>, Vec<DocId>) = ids
@@ -134,7 +134,7 @@ impl SegmentReader {
         Ok(rows)
     }
 
-    /// Looks into some blocks of ids; gives positions in the list of ids, and rows.
+    /// Searches id blocks; returns (index into `ids`, row) pairs.
     async fn find_in(
         &self,
         opened: &Opened,
@@ -157,8 +157,8 @@ impl SegmentReader {
         self.run(look).await?
     }
 
-    /// Finds the ids of some rows, ascending, in their order; `None` where only the documents tell them. Errors: as `footer`,
-    /// and of the cache. Cancel safe.
+    /// Returns the ids of the sorted `rows`; `None` if they must be read from the documents.
+    /// Errors: as `footer`, and from the cache. Cancel safe.
     pub async fn ids_of(&self, rows: &[u32]) -> Result<Option<Vec<DocId>>> {
         if let Some(ids) = self.resident_ids() {
             return Ok(rows.iter().map(|row| ids.get(*row)).collect());
@@ -182,8 +182,7 @@ impl SegmentReader {
         Ok(Some(ids))
     }
 
-    /// Has the ids of some rows, ascending, read by those who will ask for the best of them, where that takes a round trip.
-    /// Whatever fails is theirs to find out. Cancel safe.
+    /// Prefetches the ids of the sorted candidate `rows` from a remote store. Errors are left to the later read. Cancel safe.
     pub async fn expect_ids_of(&self, rows: &[u32]) {
         if self.0.bucket.kind() != StoreKind::Http || self.resident_ids().is_some() {
             return;
@@ -208,7 +207,7 @@ impl SegmentReader {
             .is_none_or(|bounds| bounds.start() <= max && min <= bounds.end())
     }
 
-    /// The smallest and the largest id; `None` where the statistics hold no ids.
+    /// The smallest and the largest id; `None` if the statistics hold no ids.
     fn id_bounds(&self) -> Option<RangeInclusive<DocId>> {
         let stats = &self.0.segment.stats;
         Some(stats.id_min.to_id()?..=stats.id_max.to_id()?)
@@ -234,7 +233,7 @@ impl SegmentReader {
         &self.0.path
     }
 
-    /// Shortcuts to the values that the cache keeps of this segment.
+    /// Shortcuts to this segment's cache entries.
     pub(crate) fn shortcuts(&self) -> &Shortcuts {
         &self.0.shortcuts
     }
@@ -251,7 +250,7 @@ impl SegmentReader {
         &self.0.compute
     }
 
-    /// Computes, on the threads that this reader is for. Errors and cancel safety: as of the pool.
+    /// Runs CPU work at this reader's priority. Errors and cancel safety: as for the pool.
     pub(super) async fn run<T, F>(&self, work: F) -> Result<T>
     where
         T: Send + 'static,
@@ -263,7 +262,7 @@ impl SegmentReader {
         }
     }
 
-    /// The same for work that looks at about `bytes` bytes: where that is few, it runs on the task that asks.
+    /// Like `run`, for work over about `bytes` bytes. Small jobs run inline on the calling task.
     pub(super) async fn run_sized<T, F>(&self, bytes: u64, work: F) -> Result<T>
     where
         T: Send + 'static,
@@ -315,7 +314,7 @@ impl SegmentReader {
         self.0.cache.read_source(&opened.index, range).await
     }
 
-    /// Fetches ranges of the index file that are always asked for as they are.
+    /// Fetches index file ranges that are always requested with the same bounds.
     pub(super) async fn index_pieces(
         &self,
         opened: &Opened,
@@ -326,7 +325,7 @@ impl SegmentReader {
         cache.read_pieces(&opened.index, ranges, admission).await
     }
 
-    /// Fetches ranges of the Parquet file that are always asked for as they are.
+    /// Fetches Parquet file ranges that are always requested with the same bounds.
     pub(super) async fn parquet_pieces(
         &self,
         opened: &Opened,
@@ -362,20 +361,20 @@ impl SegmentReader {
         only.ok_or_else(|| Error::internal("a read of one range gave none"))
     }
 
-    /// Bytes that must be fetched to read ranges of the index file: what is not in memory.
+    /// The bytes needed for these index file ranges that are not in memory.
     ///
-    /// Errors: as `footer`; `TooLarge` for more than one read may ask. Cancel safe.
+    /// Errors: as `footer`; `TooLarge` above the limit for one read. Cancel safe.
     pub async fn absent_bytes(&self, ranges: &[Range<u64>]) -> Result<u64> {
         let opened = self.opened().await?;
         self.0.cache.absent_bytes(&opened.index, ranges)
     }
 
-    /// Fetches ranges of the index file into memory. Errors: as `footer` and of the cache. Cancel safe.
+    /// Fetches ranges of the index file into memory. Errors: as `footer` and from the cache. Cancel safe.
     pub async fn fetch_ahead(&self, ranges: &[Range<u64>], purpose: &Purpose) -> Result<()> {
         self.index_blocks(ranges, purpose).await.map(drop)
     }
 
-    /// Names the index file in an error of what it holds.
+    /// Adds the index file's path to a corruption error.
     pub(super) fn of_index(&self, error: Error) -> Error {
         match error.kind() {
             ErrorKind::Corrupted => {
@@ -421,7 +420,7 @@ impl SegmentReader {
             None => {
                 let lead = match self.0.bucket.kind() {
                     StoreKind::Http => place.lead.min(place.offset),
-                    // A request costs less than bytes that nobody may want.
+                    // An extra request is cheaper here than speculative bytes.
                     StoreKind::Local | StoreKind::Memory => 0,
                 };
                 let end = place.offset.saturating_add(place.bytes);
@@ -475,7 +474,7 @@ impl fmt::Debug for SegmentReader {
     }
 }
 
-/// Makes the error of an object that is gone; its code is `object_missing`.
+/// Builds the `object_missing` error.
 pub fn missing(path: &str) -> Error {
     Error::new(
         ErrorKind::Unavailable,

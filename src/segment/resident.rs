@@ -1,5 +1,4 @@
-//! Codes of vectors that are searched again and again, and the ids that are found: all of a segment's in one piece of memory, where a
-//! search finds its own by an addition.
+//! Vector codes and ids of hot segments, held in contiguous memory and addressed by offset.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -19,15 +18,15 @@ use crate::store::cache::Admission;
 use crate::types::{AttrId, DocId};
 use crate::vector::kernel::prefetch;
 
-/// Multiple of their size that searches look at before codes are joined with those of other segments: hundreds of searches. Joining
-/// takes as long as thousands, but once: its clusters are kept in the bucket. Codes that others push out of memory again and again are
-/// never joined.
+/// Codes are joined with other segments' once searches have scanned this multiple of their size: hundreds of searches. Joining
+/// costs as much as thousands, but only once, as its clusters are stored in the bucket. Codes that keep being evicted are never
+/// joined.
 const SEARCHED_TIMES: u64 = 32;
 
-/// The share of the memory for codes that the ids of one segment may take.
+/// A segment's ids may take at most 1/N of the memory for codes.
 const IDS_ONE_IN: u64 = 8;
 
-/// Bytes of the record of an index whose codes are not in memory whole.
+/// Cache charge of the placeholder for non-resident codes.
 const NONE_BYTES: u64 = 256;
 
 /// The codes of one cluster.
@@ -39,11 +38,11 @@ pub struct Codes<'a> {
     pub rows: &'a [u8],
 }
 
-/// The codes of a vector attribute of one segment, once they are in memory whole.
+/// The codes of one segment's vector attribute, once fully loaded.
 #[derive(Debug, Default)]
 pub struct ResidentCodes {
     whole: Option<[Section; 2]>,
-    /// Bytes of codes that searches looked at: fetched piece by piece, or here.
+    /// Bytes of codes that searches have scanned, fetched or resident.
     searched: AtomicU64,
     is_loading: AtomicBool,
     is_joining: AtomicBool,
@@ -70,7 +69,7 @@ impl ResidentCodes {
         self.whole.is_some()
     }
 
-    /// The codes of a cluster; `None` where they are to be fetched.
+    /// The codes of a cluster; `None` if they must be fetched.
     pub fn of(&self, clusters: &VectorClusters, cluster: usize) -> Option<Codes<'_>> {
         let [scan, rows] = self.whole.as_ref()?;
         Some(Codes {
@@ -79,37 +78,37 @@ impl ResidentCodes {
         })
     }
 
-    /// Notes that a search looked at so many bytes of codes that are in memory.
+    /// Records that a search scanned `n_bytes` of resident codes.
     pub fn note_searched(&self, n_bytes: u64) {
         self.searched.fetch_add(n_bytes, Ordering::Relaxed);
     }
 
-    /// Whether the codes are in memory, and were searched so often that it pays to join them with others.
+    /// Whether the codes are resident and hot enough to be worth joining.
     pub fn is_worth_joining(&self) -> bool {
         let whole = self.whole.iter().flatten();
         let n_bytes: u64 = whole.map(|section| section.bytes.len() as u64).sum();
         self.is_whole() && self.searched.load(Ordering::Relaxed) >= SEARCHED_TIMES * n_bytes
     }
 
-    /// Notes that they were joined before: to do it again takes a tenth of the time.
+    /// Records that the codes were joined before; rejoining takes a tenth of the time.
     pub fn note_joined(&self) {
         self.searched.store(u64::MAX / 2, Ordering::Relaxed);
     }
 
-    /// Says once that the codes are to be joined with those of other segments.
+    /// Marks the codes as being joined; returns `true` only on the first call.
     pub fn note_joining(&self) -> bool {
         !self.is_joining.swap(true, Ordering::AcqRel)
     }
 
-    /// Notes that a search fetched so many bytes of codes. Says once that all are to be brought into memory: when searches
-    /// have fetched as many bytes as that takes.
+    /// Records that a search fetched `n_bytes` of codes. Returns `true` once, when the total reaches the size of all codes and
+    /// they should be loaded.
     pub fn note_fetched(&self, n_bytes: u64, clusters: &VectorClusters) -> bool {
         let searched = self.searched.fetch_add(n_bytes, Ordering::Relaxed) + n_bytes;
         searched >= clusters.codes_bytes() && !self.is_loading.swap(true, Ordering::AcqRel)
     }
 }
 
-/// The ids of all rows of a segment, kept under the path of its index file.
+/// The ids of all rows of a segment, cached under the path of its index file.
 #[derive(Debug)]
 pub struct ResidentIds(ArrayRef);
 
@@ -119,7 +118,7 @@ impl ResidentIds {
         ((row as usize) < self.0.len()).then(|| rows::id_at(&self.0, row as usize))
     }
 
-    /// Prefetches the numeric ids of rows that are about to be answered.
+    /// Prefetches the numeric ids of rows about to be returned.
     pub fn prefetch(&self, rows: &[u32]) {
         if let Some(ids) = self.0.as_primitive_opt::<UInt64Type>() {
             let ids = rows
@@ -131,15 +130,15 @@ impl ResidentIds {
 }
 
 impl SegmentReader {
-    /// The ids of all rows, where they are in memory.
+    /// The ids of all rows, if resident.
     pub fn resident_ids(&self) -> Option<Arc<ResidentIds>> {
         self.cache()
             .codes((self.shortcuts(), 0), || Arc::clone(self.path()))
     }
 
-    /// Brings the ids of all rows into memory, unless they take far more room than numbers do.
+    /// Loads the ids of all rows, unless they exceed their share of the memory for codes.
     ///
-    /// Errors: of the documents. Cancel safe.
+    /// Errors: from reading the documents. Cancel safe.
     pub async fn load_ids(&self) -> Result<()> {
         let (cache, key) = (self.cache(), self.path());
         if self.resident_ids().is_some() {
@@ -162,7 +161,7 @@ impl SegmentReader {
         Ok(())
     }
 
-    /// The codes of a vector attribute, as far as they are in memory whole.
+    /// The resident codes of a vector attribute, or a placeholder.
     pub fn resident_codes(&self, attr: AttrId) -> Arc<ResidentCodes> {
         let (cache, key) = (self.cache(), || self.key_of_codes(attr));
         cache
@@ -179,9 +178,9 @@ impl SegmentReader {
         self.cache().count_codes(n_bytes);
     }
 
-    /// Brings all codes of a vector attribute into memory, where there is room for them.
+    /// Loads all codes of a vector attribute, if they fit.
     ///
-    /// Errors: as `footer`, and of the cache; the codes may then be asked for again. Cancel safe.
+    /// Errors: as `footer`, and from the cache; the load can then be retried. Cancel safe.
     pub async fn load_codes(&self, attr: AttrId, clusters: &VectorClusters) -> Result<()> {
         let (cache, key) = (self.cache(), self.key_of_codes(attr));
         let n_bytes = clusters.codes_bytes();
@@ -208,7 +207,7 @@ impl SegmentReader {
         outcome
     }
 
-    /// Lets the codes of a vector attribute go that are in memory whole.
+    /// Evicts the resident codes of a vector attribute.
     pub fn release_codes(&self, attr: AttrId) {
         let none = Arc::<ResidentCodes>::default();
         self.cache()

@@ -1,4 +1,4 @@
-//! Full vectors of a hot segment in one piece of memory, so that re-ranking reads neither the block cache nor the bucket.
+//! Full vectors of a hot segment in contiguous memory, so that re-ranking reads neither the block cache nor the bucket.
 
 use std::sync::Arc;
 
@@ -67,13 +67,13 @@ impl ResidentVectors {
 }
 
 impl SegmentReader {
-    /// The full vectors of an attribute, where they are in memory.
+    /// The full vectors of an attribute, if resident.
     pub fn resident_vectors(&self, attr: AttrId) -> Option<Arc<ResidentVectors>> {
         self.cache()
             .codes((self.shortcuts(), attr.0), || self.key_of_vectors(attr))
     }
 
-    /// Loads the full vectors of an attribute, where the cache has memory to spare.
+    /// Loads the full vectors of an attribute if the cache has memory to spare.
     ///
     /// Errors: as `vectors`. Cancel safe.
     pub async fn load_vectors(&self, attr: AttrId) -> Result<()> {

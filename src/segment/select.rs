@@ -1,4 +1,4 @@
-//! Work over the indexes of a segment: what it asks for is fetched, what it decides runs on the compute pool.
+//! Drives index work for a segment: fetches the requested ranges and runs each round on the compute pool.
 
 use std::fmt::{self, Write};
 use std::sync::{Arc, Weak};
@@ -13,17 +13,17 @@ use crate::filter::{BoundFilter, RowMask};
 use crate::index::{self, Pages, Selection, Sources, Work};
 use crate::store::cache::Purpose;
 
-/// Filters of more parts are not kept: to name them would cost much itself.
+/// Larger filters are not cached: computing the key would be too expensive.
 const KEPT_PARTS_MAX: usize = 256;
 
-/// What the indexes of a segment say of a filter.
+/// The result of evaluating a filter on a segment's indexes.
 #[derive(Debug)]
 pub struct Selected {
-    /// The rows that may match: no other does.
+    /// A superset of the matching rows.
     pub(super) rows: RowMask,
-    /// What rows among them must be evaluated for; `None` where all of them match.
+    /// The residual filter; `None` if `rows` is exact.
     pub rest: Option<BoundFilter>,
-    /// The live rows that were asked for last, and those of them that may match.
+    /// The most recent live mask and its intersection with `rows`.
     among: Mutex<Option<(Weak<RowMask>, Arc<RowMask>)>>,
 }
 
@@ -36,7 +36,7 @@ impl Selected {
         }
     }
 
-    /// The live rows that may match: the same mask for the same live rows, as long as these do not change.
+    /// The live rows that may match. Returns the same `Arc` while `live` is unchanged.
     pub fn among(&self, live: &Arc<RowMask>) -> Arc<RowMask> {
         let mut among = self.among.lock();
         match &*among {
@@ -52,13 +52,13 @@ impl Selected {
     }
 }
 
-/// What is kept of a filter.
+/// A filter cache entry.
 struct Kept {
     filter: BoundFilter,
     selected: Arc<Selected>,
 }
 
-/// Hashes what is written.
+/// Hashes formatted output.
 struct Hash(Xxh3);
 
 impl fmt::Write for Hash {
@@ -69,10 +69,9 @@ impl fmt::Write for Hash {
 }
 
 impl SegmentReader {
-    /// Finds the rows of a filter by indexes, as far as there are any; what was found for a filter is kept for the next
-    /// query with it.
+    /// Evaluates as much of a filter as the indexes cover, and caches the result.
     ///
-    /// Errors: as `footer` and of the cache; `Corrupted` naming the object if an index makes no sense. Cancel safe.
+    /// Errors: as `footer` and from the cache; `Corrupted` naming the object if an index is malformed. Cancel safe.
     pub async fn select(&self, filter: &BoundFilter, purpose: &Purpose) -> Result<Arc<Selected>> {
         let key = match filter.parts() <= KEPT_PARTS_MAX {
             true => self.key_of(filter),
@@ -93,13 +92,13 @@ impl SegmentReader {
             filter: filter.clone(),
             selected: Arc::clone(&selected),
         };
-        // The filter is kept twice: whole, and what of it is left to rows. So are the rows: all that match, and those that live.
+        // Charge for two filters (whole and residual) and two bitmaps (all matches and live matches).
         let n_bytes = (selected.rows.len() / 4 + key.len()) as u64 + 2 * filter.weight();
         cache.keep_selected(&key, Arc::new(kept), n_bytes);
         Ok(selected)
     }
 
-    /// Names a filter over this segment. Others may have the same name: what is kept tells which it is of.
+    /// The cache key of a filter on this segment. Keys can collide, so entries store their filter.
     fn key_of(&self, filter: &BoundFilter) -> String {
         let mut hash = Hash(Xxh3::new());
         // Hashing does not fail.
@@ -133,16 +132,16 @@ impl SegmentReader {
         Ok(Selected::new(rows, rest))
     }
 
-    /// Runs work over the index file to its end, round by round.
+    /// Runs index work to completion, round by round.
     ///
-    /// Errors: as `footer` and of the cache; of the work, naming the object. Cancel safe.
+    /// Errors: as `footer` and from the cache; from the work, naming the object. Cancel safe.
     pub async fn run_rounds<W>(&self, mut work: W, purpose: &Purpose) -> Result<W::Found>
     where
         W: Work + Send + 'static,
         W::Found: Send + 'static,
     {
         let mut pages = Pages::new();
-        // At first it only tells what it needs.
+        // The first round only requests ranges.
         let mut n_bytes = 0;
         loop {
             let round = move || {

@@ -1,4 +1,4 @@
-//! Segments in a bucket that counts and fails.
+//! Tests segment reads against a bucket that counts requests and injects faults.
 
 mod select;
 
@@ -237,7 +237,7 @@ async fn scan_beyond_its_share_is_fetched_again_and_the_reads_of_rows_are_not() 
     let setup = Setup::new().await;
     let all = RowMask::all(N_ROWS as usize);
     let ids: Vec<DocId> = (0..N_ROWS).map(|row| DocId::Uint(row * 2)).collect();
-    // 5 MiB of vectors, of which half of 12 MiB, or of 3 MiB, may stay.
+    // 5 MiB of vectors; a scan may cache half of 12 MiB, or half of 3 MiB.
     for (total_bytes, expected) in [(16 << 20, 0), (4 << 20, 2 << 20)] {
         let limits = CacheLimits::of_total(total_bytes);
         let cache = cache_of(Arc::clone(&setup.counting) as Arc<dyn Bucket>, limits);
@@ -359,7 +359,7 @@ async fn vectors_come_from_the_pages_with_wanted_rows_alone() {
         assert_eq!(value, Value::Vector(vector.as_slice().into()), "row {row}");
     }
 
-    // Cold, a page of one row: its bytes and those of its blocks, not the column's.
+    // A cold read of one row fetches only its page's blocks, not the whole column.
     let before = setup.counting.snapshot();
     let one = setup.reader();
     let wanted = RowMask::from_fn(n_rows, |row| row == 3_001);

@@ -1,4 +1,4 @@
-//! What a search of text needs of a segment: from its index, or from the documents where it has none.
+//! Loads a segment's postings for text search, from its index or, failing that, from the documents.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -17,23 +17,23 @@ use crate::store::cache::{Admission, Purpose};
 use crate::text::Analyzer;
 use crate::types::{Analysis, AttrId};
 
-/// Leaves of a filter that are looked up: each takes a bitmap. A filter with more is evaluated row by row.
+/// Maximum leaves looked up, as each needs a bitmap. Larger filters are evaluated row by row.
 const LEAVES_MAX: usize = 16;
 
-/// What is searched for in the text of an attribute.
+/// The terms to look up in a text attribute.
 #[derive(Debug, Clone, Copy)]
 pub struct TextQuery<'a> {
-    /// Whose text.
+    /// The text attribute.
     pub attr: AttrId,
-    /// How it is cut.
+    /// The analyzer settings.
     pub analysis: &'a Analysis,
     /// Tokens, ascending.
     pub tokens: &'a Arc<[Box<str>]>,
-    /// What others begin with.
+    /// A token prefix to match as well.
     pub prefix: Option<&'a str>,
 }
 
-/// Whether the index of a segment tells the rows of a leaf about tokens.
+/// Whether the segment's text index can evaluate a token leaf.
 pub fn is_of_tokens(segment: &Segment, leaf: &BoundFilter) -> bool {
     match leaf {
         BoundFilter::Tokens { attr, test } => {
@@ -43,8 +43,7 @@ pub fn is_of_tokens(segment: &Segment, leaf: &BoundFilter) -> bool {
     }
 }
 
-/// The leaves about tokens that the index of a segment tells, sequences as the sets of their tokens; none where they are
-/// many.
+/// The token leaves that the segment's index can evaluate, with phrases relaxed to token sets; empty if there are too many.
 fn leaves(segment: &Segment, filter: &BoundFilter) -> Vec<BoundFilter> {
     fn collect(segment: &Segment, filter: &BoundFilter, into: &mut Vec<BoundFilter>) {
         match filter {
@@ -74,10 +73,10 @@ fn leaves(segment: &Segment, filter: &BoundFilter) -> Vec<BoundFilter> {
 }
 
 impl SegmentReader {
-    /// Reads what a search of text needs: two waves where the cache has nothing.
+    /// Loads the postings of a query, in two round trips on a cold cache.
     ///
-    /// Without an index by the same analysis the documents are read whole, and one is made of them in memory. Errors: as
-    /// `footer`, and of the cache. Cancel safe.
+    /// If no index has the same analysis, reads all documents and builds one in memory.
+    /// Errors: as `footer`, and from the cache. Cancel safe.
     pub async fn postings(&self, query: TextQuery<'_>) -> Result<Postings> {
         let TextQuery {
             attr,
@@ -97,7 +96,7 @@ impl SegmentReader {
         let mut read = self.index_pieces(&opened, &ranges, Admission::Keep).await?;
         let lengths = read.pop().unwrap_or_default();
         let blocks: Vec<(Range<u64>, Bytes)> = ranges.into_iter().zip(read).collect();
-        // Few tokens are looked up on the spot, but a prefix may be of thousands.
+        // A few tokens are looked up inline, but a prefix may expand to thousands.
         let weight = |parts: &[(Range<u64>, Bytes)]| match prefix {
             None => 0,
             Some(_) => parts.iter().map(|(_, bytes)| bytes.len() as u64).sum(),
@@ -120,7 +119,7 @@ impl SegmentReader {
         postings.map_err(|error| self.of_index(error))
     }
 
-    /// The same from the documents alone. Errors: as `columns`. Cancel safe.
+    /// Like `postings`, using only the documents. Errors: as `columns`. Cancel safe.
     pub async fn postings_of_documents(&self, query: TextQuery<'_>) -> Result<Postings> {
         let (attr, analysis) = (query.attr, *query.analysis);
         let documents = &self.segment().parquet.path;
@@ -147,8 +146,7 @@ impl SegmentReader {
         made.postings(query.tokens, query.prefix)
     }
 
-    /// Finds the rows of the leaves about tokens that the index tells, each with its leaf. Errors: as `postings`. Cancel
-    /// safe.
+    /// Returns each indexed token leaf with its matching rows. Errors: as `postings`. Cancel safe.
     pub(super) async fn rows_of_tokens(
         &self,
         footer: &Footer,

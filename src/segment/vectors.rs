@@ -1,4 +1,4 @@
-//! Vectors of a segment, page by page, in windows that are fetched ahead.
+//! Reads a segment's vectors page by page, in prefetched windows.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -15,9 +15,9 @@ use crate::rows::vectors::decode;
 use crate::store::cache::{Admission, Purpose};
 use crate::types::{AttrId, VectorElement};
 
-/// Bytes of vectors of one window, about: a page more at most.
+/// Target size of a window, exceeded by at most one page.
 const WINDOW_BYTES: u64 = 2 << 20;
-/// Windows under way at once: 8 MiB together.
+/// Windows in flight: 8 MiB in total.
 const WINDOWS_AT_ONCE: usize = 4;
 
 /// The vectors of one page.
@@ -31,17 +31,17 @@ pub struct VectorPiece {
 }
 
 impl VectorPiece {
-    /// Its rows.
+    /// The page's rows.
     pub fn rows(&self) -> Range<u32> {
         self.page.rows.clone()
     }
 
-    /// Its vectors as they are stored.
+    /// The vectors in their stored encoding.
     pub(super) fn bytes(&self) -> &[u8] {
         &self.bytes
     }
 
-    /// All its vectors, one after the other; a copy only where they are no f32, or the bytes not aligned.
+    /// All vectors, concatenated. Copies only if they are not f32 or are misaligned.
     pub fn vectors(&self) -> Cow<'_, [f32]> {
         if cfg!(target_endian = "little")
             && self.element == VectorElement::F32
@@ -54,7 +54,7 @@ impl VectorPiece {
         Cow::Owned(values)
     }
 
-    /// Which of `vectors` is this row's; `None` if the row has none or is of another page.
+    /// The index of a row in `vectors`; `None` if it has no vector or is on another page.
     pub fn at(&self, row: u32) -> Option<usize> {
         if !self.page.rows.contains(&row) {
             return None;
@@ -67,7 +67,7 @@ impl VectorPiece {
     }
 }
 
-/// The vectors of some rows, wherever they lie.
+/// The vectors of arbitrary rows.
 #[derive(Debug)]
 pub struct RowVectors {
     element: VectorElement,
@@ -76,12 +76,12 @@ pub struct RowVectors {
 }
 
 impl RowVectors {
-    /// The bytes that all of them take.
+    /// The total size in bytes.
     pub fn bytes(&self) -> u64 {
         self.rows.iter().map(|(_, bytes)| bytes.len() as u64).sum()
     }
 
-    /// Hands each row and its vector to `each`, in the order asked.
+    /// Calls `each` with every row and its vector, in request order.
     pub fn for_each(&self, mut each: impl FnMut(u32, &[f32])) {
         let mut vector = Vec::new();
         for (row, bytes) in &self.rows {
@@ -92,7 +92,7 @@ impl RowVectors {
     }
 }
 
-/// Where the vectors of some rows lie, those without one left out.
+/// The file ranges of rows' vectors, omitting rows without one.
 struct RowPlaces {
     element: VectorElement,
     rows: Vec<u32>,
@@ -133,8 +133,8 @@ impl RowPlaces {
 }
 
 impl SegmentReader {
-    /// Reads the vectors of some rows, ascending, and fetches and keeps no more than these; rows without one are left out.
-    /// Errors: as `vectors`; naming the index file, where it cannot tell their checksums. Cancel safe.
+    /// Fetches and caches just the vectors of the sorted `rows`, omitting rows without one.
+    /// Errors: as `vectors`, naming the index file if their checksums are unreadable. Cancel safe.
     pub async fn row_vectors(&self, attr: AttrId, rows: &[u32]) -> Result<RowVectors> {
         let opened = self.opened().await?;
         let found = RowPlaces::of(&opened.footer, attr, rows);
@@ -152,7 +152,7 @@ impl SegmentReader {
         Ok(found.with(vectors))
     }
 
-    /// As `row_vectors`, but reads the blocks that they lie in, whose checksums the footer has.
+    /// Like `row_vectors`, but reads the enclosing blocks, whose checksums are in the footer.
     pub async fn row_vectors_by_blocks(&self, attr: AttrId, rows: &[u32]) -> Result<RowVectors> {
         let opened = self.opened().await?;
         let found = RowPlaces::of(&opened.footer, attr, rows);
@@ -160,13 +160,11 @@ impl SegmentReader {
         Ok(found.with(vectors))
     }
 
-    /// Reads the pages of a vector attribute that have a row of `wanted`, and hands some at a time to `each`
-    /// on the compute pool; the results come in the order of the rows. A segment without the attribute
-    /// gives none. `purpose` decides what stays in the cache.
+    /// Reads the vector pages that contain a `wanted` row and calls `each` per window on the compute pool. Results are in row
+    /// order, and empty if the segment lacks the attribute. `purpose` controls cache admission.
     ///
-    /// About 8 MiB are in flight, whatever the segment's size. Errors: as `footer` and of the cache;
-    /// `Corrupted` naming the object if vectors are not of `dims` dimensions; what `each` gives. Cancel
-    /// safe: drop the stream.
+    /// About 8 MiB are in flight, whatever the segment's size. Errors: as `footer` and from the cache; `Corrupted` naming the
+    /// object if vectors do not have `dims` dimensions; from `each`. Cancel safe: drop the stream.
     pub async fn vectors<T, F>(
         &self,
         attr: AttrId,
@@ -242,7 +240,7 @@ impl SegmentReader {
     }
 }
 
-/// The pages with a wanted row and any vector, by window.
+/// Groups the non-empty pages that contain a wanted row into windows.
 fn windows(pages: &VectorPages, wanted: &RowMask) -> Vec<Vec<VectorPage>> {
     let mut windows: Vec<Vec<VectorPage>> = Vec::new();
     let mut n_bytes = WINDOW_BYTES;

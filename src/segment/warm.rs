@@ -1,4 +1,4 @@
-//! Bringing a segment's files into the cache before anybody asks for them.
+//! Cache warming for a segment's files.
 
 use std::sync::Arc;
 
@@ -8,13 +8,13 @@ use super::reader::{Opened, SegmentReader};
 use crate::error::Result;
 use crate::store::cache::{Admission, CachedFile};
 
-/// Bytes asked for at once: of one request.
+/// Bytes per request.
 pub(super) const PART_BYTES: u64 = 4 << 20;
 
-/// Parts under way at once: queries need turns too.
+/// Parts in flight; low, to leave permits for queries.
 const PARTS_AT_ONCE: usize = 4;
 
-/// One of the two files of a segment.
+/// A segment file: index or documents.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SegmentFile {
     /// The indexes.
@@ -33,9 +33,9 @@ impl Opened {
 }
 
 impl SegmentReader {
-    /// Reads the first `bytes` of a file into the cache and tells `each` of every part that is there.
+    /// Reads the first `bytes` of a file into the cache, calling `each` with the size of every part loaded.
     ///
-    /// Errors: as `footer`, and of the cache. Cancel safe: what is there stays.
+    /// Errors: as `footer`, and from the cache. Cancel safe: loaded parts stay cached.
     pub async fn warm(
         &self,
         file: SegmentFile,

@@ -1,4 +1,4 @@
-//! Values to a dictionary.
+//! Term dictionary writer.
 
 use std::ops::Range;
 
@@ -14,7 +14,7 @@ pub(in crate::index) struct DictionaryWriter {
     lists: Vec<u8>,
     places: Vec<Place>,
     n_values: u32,
-    /// The block that is being made.
+    /// The current block.
     block: Vec<u8>,
     restarts: Vec<u8>,
     in_block: usize,
@@ -23,7 +23,7 @@ pub(in crate::index) struct DictionaryWriter {
 }
 
 impl DictionaryWriter {
-    /// Adds a value with its rows, ascending. Errors: `Internal` if keys or rows do not ascend, or are too many.
+    /// Adds a value with its sorted rows. Errors: `Internal` if keys or rows are unsorted or too many.
     pub(in crate::index) fn push(&mut self, key: &[u8], rows: &[u32]) -> Result<()> {
         self.push_list(key, rows.len(), |out, is_inline| match is_inline {
             true => {
@@ -34,8 +34,8 @@ impl DictionaryWriter {
         })
     }
 
-    /// Adds a value with a list of `count` entries that `put` appends, once it is told whether the list lies with the
-    /// value; `put` says in which form. Errors: `Internal` if keys do not ascend or there are too many; of `put`.
+    /// Adds a value with a list of `count` entries. `put` receives whether the list is inline, appends it and returns its
+    /// encoding. Errors: `Internal` if keys are unsorted or too many; from `put`.
     pub(in crate::index) fn push_list(
         &mut self,
         key: &[u8],
@@ -103,8 +103,7 @@ impl DictionaryWriter {
         self.in_block = 0;
     }
 
-    /// Gives the sections of entries and of lists, and the directory for where the caller puts them: `place` is told
-    /// their lengths.
+    /// Returns the entries section, the lists section and the directory. `place` maps the section lengths to file ranges.
     pub(in crate::index) fn finish(
         mut self,
         place: impl FnOnce(u64, u64) -> (Range<u64>, Range<u64>),
@@ -123,7 +122,7 @@ impl DictionaryWriter {
     }
 }
 
-/// The shortest start of `key` that is above `last`, which is below it.
+/// The shortest prefix of `key` greater than `last`. Requires `last < key`.
 fn separator<'a>(last: &[u8], key: &'a [u8]) -> &'a [u8] {
     let length = shared_bytes(last, key) + 1;
     key.get(..length).unwrap_or(key)

@@ -1,4 +1,4 @@
-//! Rows to inverted lists. Memory is about 10 bytes an entry and 24 a dimension, beside what is written.
+//! Sparse index builder. Uses about 10 bytes per entry and 24 per dimension on top of the output.
 
 use arrow::array::RecordBatch;
 
@@ -10,20 +10,20 @@ use crate::index::postings::ListForm;
 use crate::rows::{self, SparseColumn};
 use crate::types::{AttrId, RowMap};
 
-/// Lists that were made: their sections, to be written one after the other, and their directory.
+/// A newly built sparse index: its directory and its sections, to be written consecutively.
 #[derive(Debug, Clone)]
 pub struct SparseDraft {
-    /// The sections and their bytes, in the order in which the directory expects them.
+    /// The sections and their bytes, in directory order.
     pub sections: Vec<(Section, Vec<u8>)>,
     /// The directory.
     pub index: SparseIndex,
 }
 
-/// Makes the lists of an attribute of sparse vectors over the rows of `chunks`; their sections begin at `start` of the
-/// file. `None` where a weight is not finite or a row has a dimension twice, which no list holds: such values cannot be
-/// written, so that what cannot be is searched row by row and does not stop a flush.
+/// Builds the posting lists of a sparse vector attribute over `chunks`, with sections starting at file offset `start`. Returns
+/// `None` if a weight is not finite or a row repeats a dimension. Writes reject such values; should one occur, searches fall
+/// back to a scan and the flush still succeeds.
 ///
-/// Errors: `Internal` for more entries than an index can number.
+/// Errors: `Internal` if the entry count overflows `u32`.
 pub fn build_sparse(
     chunks: &[RecordBatch],
     attr: AttrId,
@@ -51,7 +51,7 @@ pub fn build_sparse(
         return Ok(None);
     }
     u32::try_from(numbers.len()).map_err(|_| too_many())?;
-    // Where the next entry of each dimension goes.
+    // The write position of each dimension.
     let mut places = Vec::with_capacity(counts.len());
     let mut end = 0;
     for count in &counts {
@@ -101,7 +101,7 @@ pub fn build_sparse(
     }))
 }
 
-/// Hands over the entries of each row in order; of a row without a sparse vector there are none.
+/// Calls `each` with every row's entries, in order; a row without a vector has none.
 pub(super) fn each_row<'a>(
     chunks: &'a [RecordBatch],
     attr: AttrId,

@@ -1,26 +1,26 @@
-//! The list of a dimension: rows ascending and their weights, in blocks that are decoded alone, and chunks of blocks
-//! that are read alone. Blocks and chunks say their last row and the ends of their weights.
+//! The posting list of a dimension: sorted rows with weights. Blocks are the unit of decoding and chunks of blocks the unit of
+//! IO. Both record their last row and weight bounds.
 
 use std::ops::Range;
 
 use crate::error::Result;
 use crate::index::cursor::{Reader, corrupt};
 
-/// Entries of a block; the last of a list has what is left.
+/// Entries per block; a list's last block may be shorter.
 pub(super) const BLOCK_ENTRIES: usize = 128;
-/// Blocks of a chunk; the last of a list has what is left.
+/// Blocks per chunk; a list's last chunk may be shorter.
 pub(super) const CHUNK_BLOCKS: usize = 64;
-/// Entries of a chunk.
+/// Entries per chunk.
 pub(super) const CHUNK_ENTRIES: usize = BLOCK_ENTRIES * CHUNK_BLOCKS;
-/// What a chunk says of a block: last row, least and largest weight, length.
+/// Size of a block header: last row, minimum and maximum weight, length.
 const HEAD_BYTES: usize = 10;
-/// What a list says of a chunk: last row, least and largest weight, length.
+/// Size of a chunk header: last row, minimum and maximum weight, length.
 const PLACE_BYTES: usize = 12;
 /// Bytes of the rows of a block, at 32 bits each.
 const ROWS_BYTES_MAX: usize = BLOCK_ENTRIES * 4;
 const WHAT: &str = "list of a dimension";
 
-/// The last row of some entries, and the ends of their weights.
+/// The last row and weight bounds of a run of entries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Ends {
     pub(super) last: u32,
@@ -29,7 +29,7 @@ pub(super) struct Ends {
     pub(super) most: u16,
 }
 
-/// A number that orders finite weights; -0 is below 0.
+/// A sort key for finite weights; -0 sorts below 0.
 fn rank(weight: u16) -> u16 {
     match weight >> 15 {
         0 => weight | 0x8000,
@@ -37,17 +37,17 @@ fn rank(weight: u16) -> u16 {
     }
 }
 
-/// A finite weight from its bits, exactly.
+/// Converts the bits of a finite weight to `f64`, exactly.
 #[inline]
 pub(super) fn widen(weight: u16) -> f64 {
-    // 2 to the power of 112: the difference of the biases of the exponents.
+    // 2^112: the difference between the exponent biases.
     const SCALE: f32 = f32::from_bits(0x7780_0000);
     let bits = u32::from(weight & 0x7fff) << 13 | u32::from(weight >> 15) << 31;
     f64::from(f32::from_bits(bits) * SCALE)
 }
 
 impl Ends {
-    /// Of some entries; `None` of none.
+    /// Computes the bounds; `None` if there are no entries.
     pub(super) fn of(rows: &[u32], weights: &[u16]) -> Option<Self> {
         Some(Self {
             last: *rows.last()?,
@@ -56,7 +56,7 @@ impl Ends {
         })
     }
 
-    /// Of these and of later ones.
+    /// Merges in the bounds of later entries.
     fn and(self, later: Self) -> Self {
         let least = [self.least, later.least];
         let most = [self.most, later.most];
@@ -73,8 +73,7 @@ impl Ends {
         }
     }
 
-    /// The most that an entry, or none, can add to a product under a weight of the query. Products are exact: 11 by 24
-    /// bits fit 53.
+    /// An upper bound, at least 0, on an entry's contribution for a query weight. Products are exact: 11 + 24 bits fit in 53.
     #[inline]
     pub(super) fn best(&self, weight: f64) -> f64 {
         let product = match weight > 0.0 {
@@ -90,7 +89,7 @@ impl Ends {
         out.extend(self.most.to_le_bytes());
     }
 
-    /// Errors: `Corrupted` unless they come after a row, are below `n_rows` and ascend.
+    /// Errors: `Corrupted` unless the last row is above `after` and below `n_rows` and the weight bounds are ordered.
     fn read(reader: &mut Reader<'_>, after: Option<u32>, n_rows: u32) -> Result<Self> {
         let (last, weights) = (reader.u32()?, reader.u32()?);
         let ends = Self {
@@ -115,7 +114,7 @@ impl Ends {
 /// A chunk of a list.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Chunk {
-    /// Where it begins in the file.
+    /// File offset.
     start: u64,
     pub(super) ends: Ends,
 }
@@ -123,7 +122,7 @@ pub(super) struct Chunk {
 /// The directory of a list.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct List {
-    /// Entries.
+    /// The entry count.
     pub(super) count: usize,
     range: Range<u64>,
     /// Empty until it is read.
@@ -133,17 +132,17 @@ pub(super) struct List {
 /// A block of a list.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Block {
-    /// The last row before it.
+    /// The last row of the previous block.
     pub(super) after: Option<u32>,
     pub(super) ends: Ends,
-    /// Where it lies in its chunk.
+    /// Byte range within the chunk.
     pub(super) bytes: Range<usize>,
-    /// Entries.
+    /// The entry count.
     pub(super) count: usize,
 }
 
 impl Block {
-    /// The first row that it can have.
+    /// The lowest row the block can contain.
     pub(super) fn first(&self) -> u32 {
         self.after.map_or(0, |after| after + 1)
     }
@@ -162,12 +161,12 @@ impl List {
         self.count.div_ceil(CHUNK_ENTRIES)
     }
 
-    /// Where all of it lies.
+    /// The file range of the whole list.
     pub(super) fn range(&self) -> Range<u64> {
         self.range.clone()
     }
 
-    /// Where lies what [`List::open`] reads. Errors: `Corrupted` if the list is shorter.
+    /// The file range that [`List::open`] reads. Errors: `Corrupted` if the list is too short.
     pub(super) fn directory(&self) -> Result<Range<u64>> {
         let length = match self.n_chunks() {
             1 => self.count.div_ceil(BLOCK_ENTRIES) * HEAD_BYTES,
@@ -180,7 +179,7 @@ impl List {
         }
     }
 
-    /// Learns where the chunks lie, from the directory's bytes. Errors: `Corrupted`.
+    /// Parses the chunk directory. Errors: `Corrupted`.
     pub(super) fn open(&mut self, bytes: &[u8], n_rows: u32) -> Result<()> {
         let mut reader = Reader::new(WHAT, bytes);
         let mut chunks: Vec<Chunk> = Vec::with_capacity(self.n_chunks());
@@ -215,19 +214,19 @@ impl List {
         &self.chunks
     }
 
-    /// The chunks that may have any of these rows.
+    /// The chunks that may contain any of `rows`.
     pub(super) fn chunks_of(&self, rows: &Range<u32>) -> Range<usize> {
         let from = self
             .chunks
             .partition_point(|chunk| chunk.ends.last < rows.start);
-        // The last of them has the end of the rows or comes behind it.
+        // The first chunk that reaches the end of `rows` is the last one needed.
         let last = self
             .chunks
             .partition_point(|chunk| chunk.ends.last < rows.end.saturating_sub(1));
         from..self.chunks.len().min(last + 1).max(from)
     }
 
-    /// Where a chunk lies in the file.
+    /// The file range of a chunk.
     pub(super) fn chunk_range(&self, at: usize) -> Range<u64> {
         let start = |at: usize| {
             let chunk = self.chunks.get(at);
@@ -236,7 +235,7 @@ impl List {
         start(at)..start(at + 1)
     }
 
-    /// The blocks of a chunk whose bytes are there. Errors: `Corrupted`.
+    /// Parses the block headers of a loaded chunk. Errors: `Corrupted`.
     pub(super) fn blocks(&self, at: usize, bytes: &[u8]) -> Result<Vec<Block>> {
         let chunk = self.chunks.get(at);
         let chunk = chunk.ok_or_else(|| corrupt(WHAT, "a chunk", at))?;
@@ -250,7 +249,7 @@ impl List {
         let mut blocks = Vec::with_capacity(n_blocks);
         let mut start = n_blocks * HEAD_BYTES;
         for _ in 0..n_blocks {
-            // The last row of the chunk is of the segment.
+            // The chunk's last row is already known to be within the segment.
             let ends = Ends::read(&mut heads, after, chunk.ends.last.saturating_add(1))?;
             let length = heads.bytes(2)?.first_chunk::<2>();
             let end = start + length.map_or(0, |length| usize::from(u16::from_le_bytes(*length)));
@@ -271,7 +270,7 @@ impl List {
     }
 }
 
-/// Appends the entries of a block: rows ascending, after `after`.
+/// Appends a block. `rows` must be sorted and greater than `after`.
 pub(super) fn put_block(out: &mut Vec<u8>, after: Option<u32>, rows: &[u32], weights: &[u16]) {
     let mut next = after.map_or(0, |after| u64::from(after) + 1);
     let steps: Vec<u64> = rows
@@ -303,7 +302,7 @@ pub(super) fn put_block(out: &mut Vec<u8>, after: Option<u32>, rows: &[u32], wei
     }
 }
 
-/// Appends a list with its directory: rows ascending.
+/// Appends a list and its directory. `rows` must be sorted.
 pub(super) fn put_list(out: &mut Vec<u8>, rows: &[u32], weights: &[u16]) {
     let parts = rows
         .chunks(CHUNK_ENTRIES)
@@ -367,7 +366,7 @@ impl Entries {
         self.weights.get(..self.count).unwrap_or_default()
     }
 
-    /// Those of some rows.
+    /// The entries within `rows`.
     #[inline]
     pub(super) fn within(&self, rows: &Range<u32>) -> impl Iterator<Item = (u32, u16)> {
         let all = self.rows();
@@ -384,7 +383,7 @@ impl Entries {
         rows.iter().copied().zip(weights.iter().copied())
     }
 
-    /// Reads `count` entries, after `after`, of rows below `n_rows`. Errors: `Corrupted`.
+    /// Decodes `count` entries whose rows are above `after` and below `n_rows`. Errors: `Corrupted`.
     pub(super) fn read(
         &mut self,
         bytes: &[u8],
@@ -401,7 +400,7 @@ impl Entries {
         let packed = reader.bytes(n_bits.div_ceil(8))?;
         let weights = reader.bytes(2 * count)?;
         reader.end()?;
-        // Room behind them, so that a row is cut out of eight bytes always.
+        // Pad so that every row can be extracted with an 8-byte load.
         let mut padded = [0; ROWS_BYTES_MAX + 8];
         if let Some(padded) = padded.get_mut(..packed.len()) {
             padded.copy_from_slice(packed);
@@ -435,7 +434,7 @@ impl Entries {
         Ok(())
     }
 
-    /// Reads a block of a chunk's bytes. Errors: `Corrupted`, also where the block ends in another row.
+    /// Decodes a block of a chunk. Errors: `Corrupted`, including when its last row differs from the header.
     pub(super) fn read_block(&mut self, block: &Block, chunk: &[u8]) -> Result<()> {
         let bytes = chunk.get(block.bytes.clone());
         let bytes = bytes.ok_or_else(|| corrupt(WHAT, "a block", chunk.len()))?;

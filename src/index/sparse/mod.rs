@@ -1,11 +1,9 @@
-//! Inverted lists of sparse vectors: for each dimension the rows that have it and their weights, from which the rows
-//! with the highest products with a query are found.
+//! The inverted index for sparse vectors: a posting list of rows and weights per dimension, for top-k dot product search.
 //!
-//! Owns: the lists' bytes, making them, their proof, the search. Dimensions lie in a dictionary as values of any
-//! attribute do, with a list of another form.
+//! Owns: list encoding, building, verification and search. Dimensions use the ordinary term dictionary with their own list
+//! format.
 //!
-//! Must not know: IO, what else a rank expression may hold. Read `list.rs` first, then `top.rs`; the page is
-//! `docs/format/sparse.md`.
+//! Must not know: IO, the rest of a rank expression. Read `list.rs` first, then `top.rs`. Format: `docs/format/sparse.md`.
 
 mod build;
 mod list;
@@ -26,7 +24,7 @@ use super::cursor::Reader;
 use super::dictionary::Dictionary;
 use crate::error::Result;
 
-/// The directory of the lists of one attribute in one segment.
+/// The directory of an attribute's sparse index in one segment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SparseIndex {
     n_rows: u32,
@@ -34,12 +32,12 @@ pub struct SparseIndex {
 }
 
 impl SparseIndex {
-    /// Rows of the segment.
+    /// The segment's row count.
     pub fn n_rows(&self) -> usize {
         self.n_rows as usize
     }
 
-    /// Dimensions that any row has.
+    /// The number of distinct dimensions.
     pub fn n_dims(&self) -> u32 {
         self.dictionary.n_values()
     }
@@ -51,7 +49,7 @@ impl SparseIndex {
         out
     }
 
-    /// Decodes a directory: of a segment of `n_rows` rows, in the sections that `place` finds. Errors: `Corrupted`.
+    /// Decodes the directory for a segment of `n_rows` rows. `place` locates the sections. Errors: `Corrupted`.
     pub fn decode(
         n_rows: u32,
         place: impl Fn(Section) -> Result<Range<u64>>,
@@ -64,7 +62,7 @@ impl SparseIndex {
         Ok(Self { n_rows, dictionary })
     }
 
-    /// The bytes it takes in memory, about.
+    /// Approximate memory usage in bytes.
     pub fn memory_bytes(&self) -> usize {
         size_of::<Self>() + self.dictionary.memory_bytes()
     }

@@ -1,4 +1,4 @@
-//! A dimension of a query: its list, and those of its blocks whose bytes are there.
+//! Query dimensions, and cursors over their loaded blocks.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -8,14 +8,14 @@ use crate::error::Result;
 use crate::index::cursor::corrupt;
 use crate::index::pages::Pages;
 
-/// Rows that are scored together: their sums fit the fastest memory.
+/// Rows scored together; their accumulators fit the L1 cache.
 pub(super) const WINDOW_ROWS: u32 = 2_048;
-/// Their words in a bitmap.
+/// Bitmap words per window.
 pub(super) const WINDOW_WORDS: usize = WINDOW_ROWS as usize / 64;
-/// A block of more rows is decoded for its part of a window: its ends say little of so few of its rows.
+/// A block that spans more rows is decoded to bound a window, as its header bounds would be too loose.
 const LONG_ROWS: u32 = 2 * WINDOW_ROWS;
 
-/// Some rows one after the other, and which of them are wanted.
+/// A row range and the candidates in it.
 #[derive(Debug, Clone)]
 pub(super) struct Window {
     pub(super) rows: Range<u32>,
@@ -27,7 +27,7 @@ impl Window {
         self.wanted.iter().all(|word| *word == 0)
     }
 
-    /// Whether any row of a run is wanted.
+    /// Whether `first..=last` contains a candidate.
     fn wants(&self, first: u32, last: u32) -> bool {
         let from = first.max(self.rows.start) - self.rows.start;
         let to = last.min(self.rows.end.saturating_sub(1));
@@ -49,19 +49,19 @@ impl Window {
     }
 }
 
-/// A dimension of a query that rows of the segment have.
+/// A query dimension that occurs in the segment.
 #[derive(Debug)]
 pub(super) struct Term {
-    /// Of the query.
+    /// The query weight.
     pub(super) weight: f64,
     pub(super) source: Source,
     /// The block that was decoded last.
     entries: Box<Entries>,
-    /// Its number in the list.
+    /// The index of that block in the list.
     number: Option<usize>,
 }
 
-/// Where the entries of a dimension are.
+/// The location of a dimension's entries.
 #[derive(Debug)]
 pub(super) enum Source {
     /// In memory.
@@ -80,7 +80,7 @@ impl Term {
         }
     }
 
-    /// One with its list read from the dictionary. Errors: `Corrupted`.
+    /// Creates a term from an inline list. Errors: `Corrupted`.
     pub(super) fn few(weight: f64, bytes: &[u8], count: usize, n_rows: u32) -> Result<Self> {
         let mut entries: Box<Entries> = Box::default();
         entries.read(bytes, count, (None, n_rows))?;
@@ -108,7 +108,7 @@ impl Term {
         }
     }
 
-    /// The most that it can add to a row of some, by its directory.
+    /// An upper bound on the term's contribution within `rows`, from its directory.
     pub(super) fn best(&self, rows: &Range<u32>) -> f64 {
         match &self.source {
             Source::Few(_) => self.best_of_entries(rows),
@@ -126,7 +126,7 @@ impl Term {
         products.fold(0.0, f64::max)
     }
 
-    /// Opens chunks, ascending, whose bytes are there. Errors: `Corrupted`; of `Pages`.
+    /// Opens a cursor over loaded chunks, given in ascending order. Errors: `Corrupted`; from `Pages`.
     pub(super) fn open<'a>(
         &'a mut self,
         chunks: &[Range<usize>],
@@ -167,25 +167,25 @@ impl Term {
     }
 }
 
-/// A block of a chunk that is there.
+/// A block of a loaded chunk.
 #[derive(Debug)]
 struct Opened {
-    /// In the list.
+    /// Index within the list.
     number: usize,
     chunk: usize,
     block: Block,
 }
 
-/// What a dimension has in a window.
+/// A dimension's statistics within a window.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Share {
-    /// The most that it can add to a row.
+    /// An upper bound on the contribution to any row.
     pub(super) best: f64,
-    /// Entries, about.
+    /// The estimated entry count.
     pub(super) entries: usize,
 }
 
-/// Goes through the blocks of a dimension, window by window.
+/// A cursor over a dimension's blocks, advanced window by window.
 #[derive(Debug)]
 pub(super) struct Cursor<'a> {
     term: &'a mut Term,
@@ -200,7 +200,7 @@ impl Cursor<'_> {
         self.term.weight
     }
 
-    /// Goes on to a window, which is none before the last, and says what it has there. Errors: `Corrupted`.
+    /// Seeks forward to a window and returns the term's statistics there. Errors: `Corrupted`.
     pub(super) fn go_to(&mut self, window: &Window) -> Result<Share> {
         let rows = &window.rows;
         let passed = self.blocks.iter().skip(self.next);
@@ -230,7 +230,7 @@ impl Cursor<'_> {
         Ok(share)
     }
 
-    /// Hands over the entries of the window's rows, of blocks that have any wanted one. Errors: `Corrupted`.
+    /// Calls `each` for the entries in the window, skipping blocks without candidates. Errors: `Corrupted`.
     pub(super) fn each(&mut self, window: &Window, mut each: impl FnMut(u32, u16)) -> Result<()> {
         let mut at = self.next;
         while let Some(opened) = self.blocks.get(at) {
@@ -255,7 +255,7 @@ impl Cursor<'_> {
         if self.term.number == Some(opened.number) {
             return Ok(());
         }
-        // What is half read is nothing.
+        // Invalidate first, in case decoding fails partway.
         self.term.number = None;
         let chunk = self.bytes.get(opened.chunk).map(AsRef::as_ref);
         let entries = &mut self.term.entries;

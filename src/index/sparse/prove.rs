@@ -1,4 +1,4 @@
-//! Reads inverted lists back and compares them with the rows they were made from.
+//! Verifies a sparse index by reading it back and comparing it with its source rows.
 
 use arrow::array::RecordBatch;
 use half::f16;
@@ -14,10 +14,9 @@ use crate::index::postings::ListForm;
 use crate::index::prove::unproved;
 use crate::types::AttrId;
 
-/// Compares every dimension, row and weight of an index with the rows, and that ends are those of the weights.
+/// Verifies every dimension, row, weight and weight bound against the rows.
 ///
-/// What the lists say of a row is compared by the sum of its entries' hashes. Errors: `Internal` where they differ; of
-/// the reading.
+/// Posting lists are compared through a per-row sum of entry hashes. Errors: `Internal` on a mismatch; from reading.
 pub fn prove_sparse(
     index: &SparseIndex,
     chunks: &[RecordBatch],
@@ -43,7 +42,7 @@ pub fn prove_sparse(
     }
 }
 
-/// The hash of an entry: of its dimension's, with its weight.
+/// Mixes a dimension's hash with a weight.
 fn mixed(hash: u64, weight: u16) -> u64 {
     let mut mixed = hash ^ u64::from(weight).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     mixed = (mixed ^ (mixed >> 32)).wrapping_mul(0xd6e8_feb8_6659_fd93);

@@ -1,4 +1,4 @@
-//! Lists beside rows evaluated one by one, and what damage does to them.
+//! Tests the sparse index against brute force and under corruption.
 #![allow(clippy::indexing_slicing, clippy::unwrap_used, reason = "tests")]
 
 use std::sync::Arc;
@@ -21,7 +21,7 @@ const ATTR: AttrId = AttrId(0);
 const BEFORE: usize = 70_001;
 
 impl Seeded {
-    /// A weight that 16-bit floats hold: of any size, or one of a few, so that products tie and cancel.
+    /// An f16-representable weight: arbitrary, or from a small set so that products tie and cancel.
     fn weight(&mut self) -> f32 {
         if self.below(3) == 0 {
             return [1.0, -1.0, 0.5, 2.0, 0.0, -0.0][self.below(6) as usize];
@@ -34,16 +34,16 @@ impl Seeded {
     }
 }
 
-/// How vectors are made.
+/// The distribution of generated vectors.
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Spread {
-    /// Some of so many dimensions, often ones much more often than others.
+    /// A skewed sample of this many dimensions.
     Skewed(u64),
-    /// One dimension in every row.
+    /// A single dimension in every row.
     One,
-    /// Dimensions that each come in one stretch of the rows.
+    /// Each dimension occurs in one contiguous row range.
     Stretches,
-    /// Weights above 0, as models of text make them.
+    /// Positive weights, as text models produce.
     Learned,
     /// Vectors without entries.
     Empty,
@@ -137,7 +137,7 @@ impl Sample {
             }
             builder.finish().unwrap().1
         };
-        // Chunks that do not fall together with blocks.
+        // Chunks not aligned with blocks.
         let chunks = values.chunks(700).enumerate();
         let chunks: Vec<RecordBatch> = chunks
             .map(|(at, values)| batch(values, at as u64 * 700))
@@ -169,7 +169,7 @@ impl Sample {
         SparseIndex::decode(self.whole.num_rows() as u32, place, bytes)
     }
 
-    /// The first rows by definition: all are scored, then sorted.
+    /// The brute-force top `k`: scores all rows, then sorts.
     fn expected(&self, query: &[Entry], rows: &RowMask, k: usize) -> Ranked {
         let column = rows::column(&self.whole, ATTR).unwrap();
         let column = SparseColumn::of(column.as_ref()).unwrap();
@@ -182,7 +182,7 @@ impl Sample {
         bits.collect()
     }
 
-    /// The first rows by the lists in `file`, and the ranges of each round.
+    /// The top `k` from the index in `file`, and the ranges requested in each round.
     fn search(
         &self,
         query: &[Entry],
@@ -211,7 +211,7 @@ impl Sample {
     }
 }
 
-/// A query of some dimensions that rows have and some that they do not.
+/// A query that mixes present and absent dimensions.
 fn query(spread: Spread, n_rows: usize, seeded: &mut Seeded) -> Vec<Entry> {
     let count = 1 + seeded.below(14);
     let dims = match spread {
@@ -405,7 +405,7 @@ fn weights_widen_to_what_they_are_and_ends_order_them() {
 
 #[test]
 fn search_of_long_lists_passes_over_what_cannot_enter() {
-    // Dimensions in every row, one of them high in few, so that all lists together are not read at once.
+    // Dimensions in every row, so the lists are too large for one read; one has a few high weights.
     let n_rows = 400_000_u32;
     let value = |row: u32| {
         let high = if row % 70_000 < 3 { 100.0 } else { 1.0 };
@@ -418,14 +418,14 @@ fn search_of_long_lists_passes_over_what_cannot_enter() {
     let all = RowMask::all(n_rows as usize);
     let query: Vec<Entry> = (2..9).map(|at| (dim(at), 1.0)).collect();
     let length = (sample.file.len() - BEFORE) as u64;
-    // The dictionary, directories, then chunks: those beyond the first can have equal rows only, or better ones too.
+    // Rounds: dictionary, directories, chunks. Depending on `k`, later chunks hold only ties or also better rows.
     for (k, n_rounds, most) in [(2, 3, length / 2), (10, 4, length), (9_999, 4, 2 * length)] {
         let (found, rounds) = sample.search(&query, &all, k, &sample.file).unwrap();
         assert!(found == sample.expected(&query, &all, k), "{k}");
         assert_eq!(rounds.len(), n_rounds, "{k}: {rounds:?}");
         assert!(rounds.iter().sum::<u64>() < most, "{k}: {rounds:?}");
     }
-    // Few rows are wanted: the chunks that have them.
+    // With few candidates, only their chunks are read.
     let few = RowMask::from_fn(n_rows as usize, |row| row == 70_001 || row == 399_999);
     let (found, rounds) = sample.search(&query, &few, 10, &sample.file).unwrap();
     assert!(found == sample.expected(&query, &few, 10));
@@ -453,7 +453,7 @@ fn damaged_lists_are_refused_or_do_not_prove_but_never_panic() {
                 continue;
             };
             let proof = prove_sparse(&index, &sample.chunks, ATTR, &sample.pages());
-            // Another text between the same values separates them as well.
+            // A different separator between the same keys is equally valid.
             let same = index.encode().len() == directory.len();
             assert!(proof.is_err() || same, "directory {at}");
         }
@@ -466,7 +466,7 @@ fn damaged_lists_are_refused_or_do_not_prove_but_never_panic() {
             let proof = prove_sparse(&sample.index, &sample.chunks, ATTR, &pages);
             assert!(proof.is_err(), "{spread:?}: byte {at}");
             for query in &queries {
-                // What it answers is wrong, or an error: checksums keep such bytes away. It must not panic.
+                // Checksums normally catch this. A wrong result or an error is fine; a panic is not.
                 let _ = sample.search(query, &all, 10, &damaged);
             }
         }
@@ -502,7 +502,7 @@ fn lists_of_other_rows_do_not_prove() {
     let pages = sample.pages();
     assert!(prove_sparse(&sample.index, &other.chunks, ATTR, &pages).is_err());
     assert!(prove_sparse(&sample.index, &sample.chunks[..1], ATTR, &pages).is_err());
-    // One weight is another; then it moves to the next row.
+    // Change one weight; then move it to the next row.
     let one = |weight| Value::Sparse(vec![(dim(3), weight)].into());
     let lists = Sample::of(&[one(1.0), one(2.0), Value::Null]);
     for values in [

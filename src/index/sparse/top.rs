@@ -1,15 +1,13 @@
-//! The rows with the highest products with a query, from its dimensions' lists alone.
+//! Top-k dot product search over the posting lists of a query's dimensions.
 //!
-//! Rows are taken in windows, ascending. In each, the lists are added up dimension by dimension, ascending by name: each
-//! row's sum is made of the same products in the same order and type as `SparseColumn::dot` makes it, so that it is the
-//! same number bit for bit.
+//! Rows are scored in ascending windows, term at a time in name order. Each sum uses the same products, order and type as
+//! `SparseColumn::dot`, so the results are bit-identical.
 //!
-//! What cannot enter is passed over. Let the best of a dimension be the largest product that a row of the window may
-//! have in it, and at least 0. The bests, *added up in the order of the names*, are never below a row's sum, rounding
-//! included: products are exact, a dimension that the row lacks adds 0, which changes no sum, and rounding to the
-//! nearest is monotonic, so that from `a <= b` and `p <= q` follows that `a + p` rounded is at most `b + q` rounded, sum
-//! by sum. The same holds of any of the dimensions for the rows that have no other. A bound is thus compared as it is,
-//! and a row whose sum only equals the last that was kept does not enter, since its number is larger.
+//! Non-competitive rows are skipped. A dimension's bound is its largest possible product in the window, and at least 0. The
+//! bounds, *summed in name order*, are never below a row's score, even with rounding: products are exact, an absent dimension
+//! adds 0, and round-to-nearest is monotonic, so `a <= b` and `p <= q` imply `round(a + p) <= round(b + q)` at every step. The
+//! same holds for any subset of the dimensions, for rows that have no others. Bounds therefore need no slack, and a row that
+//! ties the threshold loses because its row number is larger.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -28,26 +26,26 @@ use crate::index::pages::{Pages, Work};
 use crate::index::postings::ListForm;
 use crate::rows::sparse::Entry;
 
-/// Rows that are fetched together, or passed over.
+/// Rows fetched or skipped as a unit.
 const STRIDE_ROWS: u32 = 4 * WINDOW_ROWS;
-/// Lists of so many bytes together are read at once; of longer ones first what says which parts are needed.
+/// Lists up to this total size are read whole; otherwise their directories are read first.
 const WHOLE_BYTES: u64 = 2 << 20;
-/// Of so few rows of a window it is found out first which they are.
+/// If a window has at most this many essential postings, candidates are collected before scoring.
 const FEW_ROWS: usize = WINDOW_ROWS as usize / 32;
-/// Room reserved up front; more rows take more as they arrive.
+/// Cap on the initial heap capacity.
 const RESERVED_MAX: usize = 1_024;
 
 /// A row and its product with the query.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Scored {
-    /// Its number.
+    /// The row number.
     pub row: u32,
-    /// Above 0.
+    /// The score; always positive.
     pub score: f64,
 }
 
-/// Finds the `k` of some rows with the highest products with a sparse vector; products that are not above 0 count as
-/// none. Rows that are alike are in the order of their numbers.
+/// Finds the `k` candidates with the highest dot product with a sparse vector. Only positive products match. Ties are broken by
+/// row number.
 #[derive(Debug)]
 pub struct SparseTop {
     index: Arc<SparseIndex>,
@@ -55,11 +53,11 @@ pub struct SparseTop {
     rows: Arc<RowMask>,
     k: usize,
     stage: Stage,
-    /// Ascending by name.
+    /// Sorted by name.
     terms: Vec<Term>,
-    /// The stride to go on with.
+    /// The next stride.
     next: u32,
-    /// The last of those kept is on top. Scores as their bits, which order them, as they are above 0.
+    /// The top-k heap, worst on top. Scores are positive, so their bits sort correctly.
     kept: BinaryHeap<(Reverse<u64>, u32)>,
 }
 
@@ -70,19 +68,19 @@ enum Stage {
     Rows,
 }
 
-/// What is looked at in one go.
+/// The strides and chunks scored in one round.
 #[derive(Debug, Default)]
 struct Plan {
     strides: Vec<u32>,
     /// For each dimension, the chunks.
     chunks: Vec<Vec<Range<usize>>>,
     ranges: Vec<Range<u64>>,
-    /// The stride behind it.
+    /// The first stride after this plan.
     next: u32,
 }
 
 impl SparseTop {
-    /// Begins; the query ascends by name.
+    /// Creates a search. `query` must be sorted by name.
     pub fn new(index: Arc<SparseIndex>, query: Arc<[Entry]>, rows: Arc<RowMask>, k: usize) -> Self {
         Self {
             index,
@@ -96,13 +94,13 @@ impl SparseTop {
         }
     }
 
-    /// The sum above which a row enters.
+    /// The score a row must exceed to enter the top k.
     fn worst(&self) -> f64 {
         let last = self.kept.peek().filter(|_| self.kept.len() >= self.k);
         last.map_or(0.0, |(Reverse(bits), _)| f64::from_bits(*bits))
     }
 
-    /// Looks the dimensions up; whether their bytes were there.
+    /// Looks up the dimensions; returns `false` if bytes must be fetched first.
     fn look_up(&mut self, pages: &mut Pages) -> Result<bool> {
         let dictionary = &self.index.dictionary;
         // A weight of 0 adds nothing to any sum.
@@ -131,7 +129,7 @@ impl SparseTop {
         Ok(true)
     }
 
-    /// Learns where the chunks of the lists lie; whether their bytes were there.
+    /// Reads the chunk directories; returns `false` if bytes must be fetched first.
     fn open_lists(&mut self, pages: &mut Pages) -> Result<bool> {
         let lists = || self.terms.iter().filter_map(Term::list);
         let bytes: u64 = lists()
@@ -153,7 +151,7 @@ impl SparseTop {
         Ok(true)
     }
 
-    /// Plans the next strides that may have rows that enter.
+    /// Plans the next strides that may contain competitive rows.
     fn plan(&self) -> Plan {
         let n_strides = self.index.n_rows.div_ceil(STRIDE_ROWS);
         let worst = self.worst();
@@ -162,7 +160,7 @@ impl SparseTop {
             next: n_strides,
             ..Plan::default()
         };
-        // The first rows tell what cannot enter.
+        // Start small: the first rows establish the pruning threshold.
         let mut most = match self.next {
             0 => WHOLE_BYTES,
             _ => WINDOW_BYTES,
@@ -198,7 +196,7 @@ impl SparseTop {
                 }
             }
             if plan.strides.is_empty() {
-                // Chunks that reach beyond a plan are read for the next one again: it must be worth it.
+                // Chunks that extend past a plan are reread by the next one, so amortize them.
                 most = most.max(bytes + bytes / 2);
             }
             plan.strides.push(stride);
@@ -210,9 +208,9 @@ impl SparseTop {
         plan
     }
 
-    /// Looks at the rows of a plan whose bytes are there.
+    /// Scores the rows of a loaded plan.
     fn look(&mut self, plan: &Plan, pages: &Pages) -> Result<()> {
-        // Rows enter while the terms are lent.
+        // The heap is updated while the cursors borrow the terms.
         let mut terms = std::mem::take(&mut self.terms);
         let mut cursors: Vec<Cursor<'_>> = Vec::with_capacity(terms.len());
         for (term, chunks) in terms.iter_mut().zip(&plan.chunks) {
@@ -256,8 +254,8 @@ impl SparseTop {
         let Some(decides) = deciding(&bests, worst) else {
             return Ok(());
         };
-        // Rows that have none of the dimensions that decide cannot enter. Where they are few, whole blocks of the others
-        // have none of them.
+        // Only rows with an essential dimension are competitive. If those are few, whole blocks of the other dimensions can be
+        // skipped.
         let decide = shares.iter().zip(&decides).filter(|(_, decides)| **decides);
         let entries: usize = decide.map(|(share, _)| share.entries).sum();
         if entries <= FEW_ROWS && decides.contains(&false) {
@@ -317,7 +315,7 @@ impl SparseTop {
     }
 }
 
-/// Finds a dimension; `None` if no row has it. Errors: `Corrupted`; of `Pages`.
+/// Finds a dimension; `None` if no row has it. Errors: `Corrupted`; from `Pages`.
 fn term(
     dictionary: &Dictionary,
     (dim, weight, block): (&[u8], f64, usize),
@@ -351,8 +349,7 @@ fn term(
     Ok(found)
 }
 
-/// Which dimensions decide whether a row can enter: the sum of what the others add at most does not pass `worst`. `None`
-/// where the sum of all does not.
+/// Marks the essential dimensions: the bounds of the others sum to at most `worst`. `None` if all bounds together do.
 fn deciding(bests: &[f64], worst: f64) -> Option<Vec<bool>> {
     if bests.iter().fold(0.0, |sum, best| sum + best) <= worst {
         return None;
@@ -372,7 +369,7 @@ fn deciding(bests: &[f64], worst: f64) -> Option<Vec<bool>> {
                 *decides = false;
             }
         }
-        // The sum that counts is the one in the order of the names.
+        // Only the sum in name order is a valid bound.
         let left = bests.iter().zip(&decides).filter(|(_, decides)| !**decides);
         if others == 0 || left.fold(0.0, |sum, (best, _)| sum + best) <= worst {
             return Some(decides);

@@ -1,4 +1,4 @@
-//! Damage, and indexes of other rows.
+//! Corrupt and mismatched indexes.
 
 use super::*;
 
@@ -21,7 +21,7 @@ fn directory_comes_back_and_a_damaged_one_is_refused_or_legal_but_never_panics()
                 let Ok(index) = sample.decode(&damaged) else {
                     continue;
                 };
-                // The hash of the footer keeps such a directory away.
+                // The footer hash normally catches this.
                 let _ = prove(&index, &sample.chunks, ATTR, &sample.pages());
             }
         }
@@ -69,7 +69,7 @@ fn flipped_byte_in_any_section_is_an_error_or_changes_no_answer() {
             let known = [ErrorKind::Corrupted, ErrorKind::Internal];
             assert!(known.contains(&error.kind()), "{error}");
             for leaf in &leaves {
-                // What it answers is wrong, or an error: checksums keep such bytes away. It must not panic.
+                // Checksums normally catch this. A wrong result or an error is fine; a panic is not.
                 let _ = sample.select(leaf, &damaged);
             }
         }

@@ -1,4 +1,4 @@
-//! Indexes beside rows evaluated one by one, and what damage does to them.
+//! Tests indexes against row-by-row evaluation and under corruption.
 #![allow(clippy::indexing_slicing, clippy::unwrap_used, reason = "tests")]
 
 mod damage;
@@ -23,7 +23,7 @@ use crate::types::{
 
 const ATTR: AttrId = AttrId(0);
 
-/// A small generator of numbers (splitmix64).
+/// A small RNG (SplitMix64).
 pub(in crate::index) struct Seeded(pub(in crate::index) u64);
 
 impl Seeded {
@@ -40,16 +40,16 @@ impl Seeded {
     }
 }
 
-/// How the values of an attribute are spread.
+/// The distribution of an attribute's values.
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Spread {
-    /// So many, at random.
+    /// Random, with this many distinct values.
     Few(u64),
-    /// Anything the type has, ends included.
+    /// The type's full range, extremes included.
     Wild,
-    /// Rising with the row.
+    /// Increasing with the row number.
     Rising,
-    /// None at all.
+    /// All missing.
     Nothing,
 }
 
@@ -133,7 +133,7 @@ impl Sample {
         Self::of_at(kind, values, vec![0xaa; BEFORE])
     }
 
-    /// An index behind what is in a file already.
+    /// Appends an index to `file`.
     fn of_at(kind: AttributeType, values: Vec<Value>, mut file: Vec<u8>) -> Self {
         let mut schema = NamespaceSchema {
             id_kind: Some(IdKind::Uint),
@@ -149,7 +149,7 @@ impl Sample {
             }
             builder.finish().unwrap().1
         };
-        // Chunks that do not fall together with blocks.
+        // Chunks not aligned with blocks.
         let chunks: Vec<RecordBatch> = values
             .chunks(700)
             .enumerate()
@@ -188,7 +188,7 @@ impl Sample {
         AttributeIndex::decode(self.kind, counts, |section| self.place(section), bytes)
     }
 
-    /// Answers a filter from the index in `file`; the rows and how many rounds it took.
+    /// Evaluates a filter on the index in `file`; returns the rows and the round count.
     fn select(&self, filter: &BoundFilter, file: &Bytes) -> crate::error::Result<(RowMask, usize)> {
         let lookup = |attr| match attr == ATTR {
             true => Indexed::By(Arc::clone(&self.index)),
@@ -209,7 +209,7 @@ impl Sample {
         }
     }
 
-    /// A filter of one leaf of every kind there is, with operands that some rows have and some do not.
+    /// Single-leaf filters of every kind, with both present and absent operands.
     fn leaves(&self, seeded: &mut Seeded) -> Vec<BoundFilter> {
         let (AttributeType::Scalar(kind) | AttributeType::Array(kind)) = self.kind else {
             return Vec::new();
@@ -290,7 +290,7 @@ fn kinds() -> Vec<AttributeType> {
         .collect()
 }
 
-/// Answers work from a file; what it found, and how many rounds it took.
+/// Runs work against a file; returns the result and the round count.
 fn run<W: Work>(mut work: W, file: &Bytes) -> (W::Found, usize) {
     let mut pages = Pages::new();
     for rounds in 0.. {

@@ -1,4 +1,4 @@
-//! Filters to rows.
+//! Filter evaluation.
 
 use super::*;
 
@@ -78,7 +78,7 @@ fn filter_that_indexes_answer_in_part_is_divided() {
     assert_eq!(split(&any, by_lookup(&lookup)), (None, Some(any.clone())));
     let not = BoundFilter::Not(Box::new(here.clone()));
     assert_eq!(split(&not, by_lookup(&lookup)), (Some(not.clone()), None));
-    // A list that is another has all of its elements, and perhaps more.
+    // Containing every element is necessary for list equality, but not sufficient.
     let list = BoundFilter::Compare {
         target: Target::Attribute(ATTR),
         comparison: Comparison::Eq,
@@ -171,7 +171,7 @@ fn selection_takes_one_round_for_numbers_and_two_for_values() {
         ),
     ] {
         let (found, rounds) = sample.select(&filter, &sample.file).unwrap();
-        // Fewer where neighbours came along.
+        // Fewer if an earlier fetch covered adjacent bytes.
         assert!(rounds <= expected, "{rounds} rounds: {filter:?}");
         assert!(found == filter::eval(&filter, &sample.whole));
     }
@@ -207,7 +207,7 @@ fn range_over_an_ordered_column_reads_the_groups_at_its_ends_alone() {
     assert_eq!((found.count(), rounds), (120_000, 1));
 }
 
-/// Guesses need not be right, but plans are as good as they are.
+/// Estimates need not be exact, but plan quality depends on them.
 #[test]
 fn estimate_of_ranges_and_single_values_is_near_what_they_match() {
     let compare = |comparison, operand| BoundFilter::Compare {
@@ -248,7 +248,7 @@ fn estimate_of_ranges_and_single_values_is_near_what_they_match() {
         let exact = filter::eval(&filter, &sample.whole).count() as f64;
         let exact = exact / sample.values.len() as f64;
         let off = (guess.share - exact).abs();
-        // Half of the floats are 0, which a range cannot know.
+        // Half of the floats are 0, which min/max statistics cannot show.
         assert!(off < 0.15, "{filter:?}: {guess:?}, in truth {exact}");
         assert!(guess.bytes <= sample.file.len() as u64);
     }

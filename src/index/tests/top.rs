@@ -1,4 +1,4 @@
-//! Orders, and places to their values.
+//! Top-k and ordinal lookup.
 
 use super::*;
 
@@ -36,7 +36,7 @@ fn first_rows_by_columns_are_those_of_a_sort() {
 #[test]
 fn first_rows_by_several_keys_are_those_of_a_sort() {
     let kind = AttributeType::Scalar(ScalarType::Int);
-    // Two columns in one file: the second is the first turned around.
+    // Two columns in one file: the second is the first reversed.
     let first = Sample::new(kind, Spread::Few(3), 30_000, 1);
     let turned = first.values.iter().rev().cloned().collect();
     let second = Sample::of_at(kind, turned, first.file.to_vec());

@@ -1,4 +1,4 @@
-//! Rows to inverted lists. Memory is about what the lists take and 60 bytes a distinct token.
+//! Text index builder. Uses about the size of the posting lists plus 60 bytes per distinct token.
 
 use arrow::array::RecordBatch;
 use xxhash_rust::xxh3::xxh3_64;
@@ -13,23 +13,23 @@ use crate::index::postings::ListForm;
 use crate::rows::ScalarColumn;
 use crate::types::{AttrId, RowMap};
 
-/// An index that was made: its sections, to be written one after the other, and its directory.
+/// A newly built text index: its directory and its sections, to be written consecutively.
 #[derive(Debug, Clone)]
 pub struct TextDraft {
-    /// The sections and their bytes, in the order in which the directory expects them.
+    /// The sections and their bytes, in directory order.
     pub sections: Vec<(TextSection, Vec<u8>)>,
     /// The directory.
     pub index: TextIndex,
-    /// For each row the sum of the hashes of its tokens: what the lists must come to when they are read back.
+    /// The sum of each row's token hashes, for verifying the posting lists.
     pub sums: Vec<u64>,
 }
 
-/// The rows of a token on their way: few bytes each, decoded once in the end.
+/// A token's postings, buffered as varints and decoded once at the end.
 #[derive(Debug, Default)]
 struct Gathered {
     bytes: Vec<u8>,
     n_rows: u32,
-    /// The row at hand, and how often it has the token so far.
+    /// The current row and its term frequency so far.
     row: u32,
     count: u32,
 }
@@ -67,10 +67,9 @@ impl Gathered {
     }
 }
 
-/// Makes the text index of an attribute over the rows of `chunks`; its sections begin at `start` of the file. `cut` hands
-/// over the tokens of a text.
+/// Builds the text index of an attribute over `chunks`, with sections starting at file offset `start`. `cut` is the tokenizer.
 ///
-/// Errors: `Internal` for more rows or tokens than an index can number.
+/// Errors: `Internal` if the row or token count overflows `u32`.
 pub fn build_text(
     chunks: &[RecordBatch],
     attr: AttrId,
@@ -80,7 +79,7 @@ pub fn build_text(
     let columns = Chunks::of(chunks, attr);
     let too_many = || Error::internal("a text index has more than it can number");
     let n_rows = u32::try_from(columns.n_rows).map_err(|_| too_many())?;
-    // Each with its hash.
+    // Maps each token to its id and hash.
     let mut numbers: RowMap<Box<str>, (u32, u64)> = RowMap::default();
     let mut gathered: Vec<Gathered> = Vec::new();
     let mut lengths: Vec<u32> = Vec::with_capacity(columns.n_rows);
@@ -158,7 +157,7 @@ pub fn build_text(
     })
 }
 
-/// Lengths in as many bytes each as the largest needs.
+/// Encodes field lengths in the narrowest width that fits the largest.
 fn put_lengths(lengths: &[u32]) -> (u8, Vec<u8>) {
     let width = match lengths.iter().copied().max().unwrap_or(0) {
         0..=0xff => 1,

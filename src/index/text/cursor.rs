@@ -1,4 +1,4 @@
-//! One list of a search, read window by window.
+//! Posting list cursor for text search.
 
 use std::ops::Range;
 
@@ -7,20 +7,20 @@ use super::score::Scorer;
 use crate::error::Result;
 use crate::filter::RowMask;
 
-/// Goes through the list of a token, window by window.
+/// A cursor over a token's posting list, advanced window by window.
 pub(super) struct Cursor<'a> {
     list: &'a List,
     pub(super) weight: f64,
-    /// What a row of each block scores by the token at most.
+    /// The maximum score of each block.
     bounds: Vec<f64>,
     /// The first block that does not end before the window.
     next: usize,
     block: Block,
-    /// Which block that is.
+    /// The index of the decoded block.
     number: Option<usize>,
-    /// What a row of the window scores by the token at most.
+    /// The maximum score in the current window.
     pub(super) most: f64,
-    /// Whether rows without it and others that decide cannot enter.
+    /// Whether the token is essential: a competitive row has at least one essential token.
     pub(super) decides: bool,
 }
 
@@ -39,21 +39,21 @@ impl<'a> Cursor<'a> {
             most: 0.0,
             decides: true,
         };
-        // A short list lies in few windows: its rows tell in which.
+        // Decode a short list up front to skip the many windows it does not touch.
         if cursor.bounds.len() == 1 {
             cursor.read(0)?;
         }
         Ok(cursor)
     }
 
-    /// The first row that a block can have.
+    /// The lowest row a block can contain.
     fn first(&self, block: usize) -> u32 {
         self.list.after(block).map_or(0, |after| after + 1)
     }
 
     fn read(&mut self, block: usize) -> Result<()> {
         if self.number != Some(block) {
-            // What is half read is nothing.
+            // Invalidate first, in case decoding fails partway.
             self.number = None;
             self.list.read(block, &mut self.block)?;
             self.number = Some(block);
@@ -61,7 +61,7 @@ impl<'a> Cursor<'a> {
         Ok(())
     }
 
-    /// Leaves the rows before `row` behind; gives one that is none after the next.
+    /// Seeks to `row`; returns a lower bound on the next posting's row.
     pub(super) fn go_to(&mut self, row: u32) -> Option<u32> {
         let heads = self.list.heads();
         while heads.get(self.next)?.last < row {
@@ -74,7 +74,7 @@ impl<'a> Cursor<'a> {
         Some(self.first(self.next).max(row))
     }
 
-    /// Finds what a row of a window scores by the token at most.
+    /// Computes the token's maximum score in a window.
     pub(super) fn look_at(&mut self, window: &Range<u32>) {
         self.most = 0.0;
         if self
@@ -92,8 +92,8 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    /// Hands over the rows of a window that have the token, or those of them that are wanted, and how often. Blocks of which
-    /// no row scores more than `worst` by it are left out. Errors: `Corrupted`.
+    /// Calls `each` with the row and term frequency of the window's postings, restricted to `wanted` if given. Skips blocks
+    /// whose maximum score is at most `worst`. Errors: `Corrupted`.
     #[inline]
     pub(super) fn each(
         &mut self,

@@ -1,5 +1,5 @@
-//! The list of a token: rows ascending and how often each has it, in blocks that are decoded alone. Heads of blocks
-//! bound what a row of them can score, whatever the weights and the average length.
+//! A token's posting list: sorted rows with term frequencies, in independently decodable blocks. Block headers bound the score
+//! for any weights and average length.
 
 use std::ops::Range;
 
@@ -10,21 +10,21 @@ use crate::error::Result;
 use crate::filter::RowMask;
 use crate::index::cursor::{Reader, corrupt, put_varint};
 
-/// Rows of a block; the last of a list has what is left.
+/// Rows per block; a list's last block may be shorter.
 pub(super) const BLOCK_ROWS: usize = BitPacker4x::BLOCK_LEN;
 /// Last row u32, start u32, most u16, least u16.
 const HEAD_BYTES: usize = 12;
 const WHAT: &str = "list of a token";
 
-/// What a list says of a block.
+/// A block header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Head {
     pub(super) last: u32,
-    /// Where it begins behind the heads.
+    /// Offset from the end of the headers.
     start: u32,
-    /// No row has the token more often; `u16::MAX` says nothing.
+    /// The maximum term frequency; `u16::MAX` means unbounded.
     pub(super) most: u16,
-    /// No text of a row is shorter.
+    /// The minimum field length.
     pub(super) least: u16,
 }
 
@@ -40,8 +40,8 @@ impl Head {
     }
 }
 
-/// Appends rows behind `after` in varints: the distance to the row before, twice, plus 1 where a count follows; a count
-/// of 1 is left out.
+/// Appends rows greater than `after` as varints: the gap shifted left by one, with the low bit set if a count follows. A count
+/// of 1 is omitted.
 pub(super) fn put_few(out: &mut Vec<u8>, after: Option<u32>, rows: &[u32], counts: &[u32]) {
     let mut next = after.map_or(0, |after| u64::from(after) + 1);
     for (row, count) in rows.iter().zip(counts) {
@@ -54,7 +54,7 @@ pub(super) fn put_few(out: &mut Vec<u8>, after: Option<u32>, rows: &[u32], count
     }
 }
 
-/// Appends a list with its heads; `length` says how many tokens a row has.
+/// Appends a list with its block headers; `length` returns a row's token count.
 pub(super) fn put_list(
     out: &mut Vec<u8>,
     rows: &[u32],
@@ -68,7 +68,7 @@ pub(super) fn put_list(
         let most = counts.iter().copied().max().unwrap_or(0);
         let least = rows.iter().map(|row| length(*row)).min().unwrap_or(0);
         heads.extend(last.to_le_bytes());
-        // A list has fewer bytes than rows of a segment times 8.
+        // A list takes less than 8 bytes per segment row.
         heads.extend((body.len() as u32).to_le_bytes());
         heads.extend(u16::try_from(most).unwrap_or(u16::MAX).to_le_bytes());
         heads.extend(u16::try_from(least).unwrap_or(u16::MAX).to_le_bytes());
@@ -102,7 +102,7 @@ fn put_packed(out: &mut Vec<u8>, after: Option<u32>, rows: &[u32], counts: &[u32
 pub(super) struct Block {
     rows: [u32; BLOCK_ROWS],
     counts: [u32; BLOCK_ROWS],
-    /// The first that was not left behind.
+    /// The first entry not yet skipped.
     from: usize,
     len: usize,
 }
@@ -127,18 +127,18 @@ impl Block {
         self.counts.get(self.from..self.len).unwrap_or_default()
     }
 
-    /// Leaves the rows before `row` behind.
+    /// Skips the rows before `row`.
     pub(super) fn leave(&mut self, row: u32) {
         if self.rows().first().is_some_and(|first| *first < row) {
             self.from += self.rows().partition_point(|other| *other < row);
         }
     }
 
-    /// The rows before the end of a range, and how often each has the token.
+    /// The remaining rows below `range.end`, with their term frequencies.
     #[inline]
     pub(super) fn entries(&self, range: &Range<u32>) -> impl Iterator<Item = (u32, u32)> {
         let rows = self.rows();
-        // Most blocks end in it.
+        // Most blocks end within the range.
         let len = match rows.last().is_some_and(|last| *last >= range.end) {
             true => rows.partition_point(|row| *row < range.end),
             false => rows.len(),
@@ -164,7 +164,7 @@ impl Block {
         reader.end()
     }
 
-    /// Whether the rows ascend: the bytes could say else.
+    /// Decodes a packed block; returns whether the rows ascend, as corrupt ones may not.
     fn read_packed(&mut self, bytes: &[u8], after: Option<u32>) -> Result<bool> {
         let mut reader = Reader::new(WHAT, bytes);
         let widths = (reader.u8()?, reader.u8()?);
@@ -184,22 +184,22 @@ impl Block {
             *count = count.saturating_add(1);
         }
         reader.end()?;
-        // Steps of so few bits do not lead around all numbers that there are.
+        // Deltas this narrow cannot wrap all the way around u32.
         Ok(widths.0 <= 24 || self.rows.is_sorted_by(|a, b| a < b))
     }
 }
 
-/// A list whose bytes are there.
+/// A loaded posting list.
 #[derive(Debug, Clone)]
 pub(super) struct List {
-    /// Rows.
+    /// The document frequency.
     pub(super) count: u32,
     heads: Vec<Head>,
     body: Bytes,
 }
 
 impl List {
-    /// Opens one that lies with its token; `length` says how many tokens a row has. Errors: `Corrupted`.
+    /// Opens an inline list; `length` returns a row's token count. Errors: `Corrupted`.
     pub(super) fn few(
         bytes: Bytes,
         count: u32,
@@ -231,7 +231,7 @@ impl List {
         })
     }
 
-    /// Opens one that is stored. Errors: `Corrupted`.
+    /// Opens a stored list. Errors: `Corrupted`.
     pub(super) fn stored(bytes: Bytes, count: u32, n_rows: u32) -> Result<Self> {
         let n_heads = (count as usize).div_ceil(BLOCK_ROWS);
         let split = n_heads * HEAD_BYTES;
@@ -261,7 +261,7 @@ impl List {
         self.heads.get(before).map(|head| head.last)
     }
 
-    /// Reads a block. Errors: `Corrupted`, also where it ends in another row than it should.
+    /// Decodes a block. Errors: `Corrupted`, including when its last row differs from the header.
     pub(super) fn read(&self, at: usize, block: &mut Block) -> Result<()> {
         (block.from, block.len) = (0, 0);
         let head = self.heads.get(at);
@@ -277,7 +277,7 @@ impl List {
             false => block.read_few(bytes, after, left).map(|()| true)?,
         };
         block.len = left.min(BLOCK_ROWS);
-        // No row is beyond the last, whatever the bytes said.
+        // Ensures that no row exceeds `head.last`, even for corrupt input.
         match ascends && block.rows().last() == Some(&head.last) {
             true => Ok(()),
             false => {
@@ -287,7 +287,7 @@ impl List {
         }
     }
 
-    /// Whether it has a row. Errors: `Corrupted`.
+    /// Whether the list contains `row`. Errors: `Corrupted`.
     pub(super) fn has(&self, row: u32) -> Result<bool> {
         let at = self.heads.partition_point(|head| head.last < row);
         if at == self.heads.len() {
@@ -298,7 +298,7 @@ impl List {
         Ok(block.rows().binary_search(&row).is_ok())
     }
 
-    /// Counts those of some rows that it has; blocks without any of them are not read. Errors: `Corrupted`.
+    /// Counts the postings in `rows`, skipping blocks that have none. Errors: `Corrupted`.
     pub(super) fn count_in(&self, rows: &RowMask) -> Result<u64> {
         let (mut block, mut count) = (Block::default(), 0);
         for (at, head) in self.heads.iter().enumerate() {
@@ -312,7 +312,7 @@ impl List {
         Ok(count)
     }
 
-    /// Hands over all rows in order. Errors: `Corrupted`.
+    /// Calls `each` for every posting in order. Errors: `Corrupted`.
     pub(super) fn each(&self, mut each: impl FnMut(u32, u32)) -> Result<()> {
         let mut block = Block::default();
         for at in 0..self.heads.len() {
@@ -325,7 +325,7 @@ impl List {
     }
 }
 
-/// Whether any bit from one to another is set.
+/// Whether any bit in `first..=last` is set.
 pub(super) fn any_from_to(words: &[u64], first: u32, last: u32) -> bool {
     let (from, to) = (first as usize / 64, last as usize / 64);
     let words = words.get(from..=to).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! A text index of rows that no index file has one of: those of the tail, and of segments that still lack it.
+//! An in-memory text index for the tail and for segments that have no stored one yet.
 
 use std::ops::Range;
 
@@ -17,7 +17,7 @@ pub struct TextInMemory {
 }
 
 impl TextInMemory {
-    /// Makes it, as [`build_text`] does.
+    /// Builds the index with [`build_text`].
     pub fn of(
         chunks: &[RecordBatch],
         attr: AttrId,
@@ -35,10 +35,10 @@ impl TextInMemory {
         })
     }
 
-    /// What a search for tokens, ascending, and a prefix needs. Errors: `Internal`, as it reads its own bytes.
+    /// Returns the postings of the sorted `tokens` and of `prefix`. Errors: `Internal`, as the bytes never left memory.
     pub fn postings(&self, tokens: &[Box<str>], prefix: Option<&str>) -> Result<Postings> {
         let part = |range: Range<u64>| {
-            // It was all made in memory.
+            // In-memory offsets fit in usize.
             let bytes = self
                 .sections
                 .slice(range.start as usize..range.end as usize);
@@ -55,7 +55,7 @@ impl TextInMemory {
         search().map_err(|error| Error::internal("a text index in memory").with_source(error))
     }
 
-    /// The bytes it takes.
+    /// Memory usage in bytes.
     pub fn memory_bytes(&self) -> u64 {
         (self.sections.len() + self.index.memory_bytes()) as u64
     }

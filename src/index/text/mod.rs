@@ -1,11 +1,10 @@
-//! Inverted lists of text: for each token the rows that have it and how often, and the length of each row's text.
+//! The full-text inverted index: posting lists with term frequencies, and each row's field length.
 //!
-//! Owns: the lists' bytes, making them, their proof, scores and the search for the best. Tokens lie in a dictionary as
-//! values of any attribute do, with a list of another form. What a search needs is read first, whole lists; then it
-//! runs without a wait.
+//! Owns: list encoding, building, verification, scoring and top-k search. Tokens use the ordinary term dictionary with their
+//! own list format. A search loads whole lists up front, then runs without waiting for IO.
 //!
-//! Must not know: IO, which segments there are, how text is cut. Read `list.rs` first, then `postings.rs` and
-//! `search.rs`; the page is `docs/format/text.md`.
+//! Must not know: IO, the set of segments, tokenization. Read `list.rs` first, then `postings.rs` and `search.rs`. Format:
+//! `docs/format/text.md`.
 
 mod build;
 mod cursor;
@@ -34,19 +33,19 @@ use super::dictionary::{self, Dictionary, KeyRange};
 use super::postings::ListForm;
 use crate::error::Result;
 
-/// A part of a text index that is a section of the index file.
+/// A section of the index file that belongs to a text index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum TextSection {
-    /// Tokens in order.
+    /// Sorted tokens.
     Dictionary,
-    /// Their rows.
+    /// Posting lists.
     Lists,
-    /// How many tokens each row has.
+    /// The token count of each row.
     Lengths,
 }
 
 impl TextSection {
-    /// Its name.
+    /// The section name.
     pub fn name(self) -> &'static str {
         match self {
             Self::Dictionary => "dictionary",
@@ -60,33 +59,33 @@ impl TextSection {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TextIndex {
     n_rows: u32,
-    /// Rows that have any token, and their tokens.
+    /// The number of rows with at least one token, and the total token count.
     texts: u32,
     tokens: u64,
-    /// Bytes of the length of a row: 1, 2 or 4.
+    /// Bytes per field length: 1, 2 or 4.
     width: u8,
     lengths: Range<u64>,
     dictionary: Dictionary,
 }
 
-/// The list of a token: few rows lie with it.
+/// The location of a posting list; short ones are inline.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Place {
     Here(Bytes),
     Stored(Range<u64>),
 }
 
-/// Where the lists of some tokens lie.
+/// The posting list locations of a query's tokens.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Found {
-    /// For each token that was asked for, its rows and their list.
+    /// The document frequency and list location of each query token.
     tokens: Vec<Option<(u32, Place)>>,
-    /// The same of all tokens with the prefix.
+    /// The same for every token that matches the prefix.
     prefixed: Option<Vec<(u32, Place)>>,
 }
 
 impl Found {
-    /// The lists to read, ascending and each once.
+    /// The file ranges of the lists to read, sorted and distinct.
     pub fn lists(&self) -> Vec<Range<u64>> {
         let prefixed = self.prefixed.iter().flatten();
         let all = self.tokens.iter().flatten().chain(prefixed);
@@ -102,22 +101,22 @@ impl Found {
 }
 
 impl TextIndex {
-    /// Rows of the segment.
+    /// The segment's row count.
     pub fn n_rows(&self) -> usize {
         self.n_rows as usize
     }
 
-    /// Distinct tokens.
+    /// The number of distinct tokens.
     pub fn n_tokens(&self) -> u32 {
         self.dictionary.n_values()
     }
 
-    /// Where the lengths of all rows lie.
+    /// The file range of the field lengths.
     pub fn lengths(&self) -> Range<u64> {
         self.lengths.clone()
     }
 
-    /// The blocks of the dictionary that may have some tokens, ascending, and those with a prefix; each once.
+    /// The distinct dictionary blocks that may contain the sorted `tokens` or match `prefix`.
     pub fn blocks(&self, tokens: &[Box<str>], prefix: Option<&str>) -> Vec<Range<u64>> {
         let of_tokens = tokens
             .iter()
@@ -131,7 +130,7 @@ impl TextIndex {
         ranges.collect()
     }
 
-    /// Finds tokens, ascending, and those with a prefix; `blocks` are those that [`Self::blocks`] names, with their bytes.
+    /// Looks up the sorted `tokens` and `prefix`. `blocks` holds the ranges from [`Self::blocks`] with their bytes.
     /// Errors: `Corrupted`.
     pub fn find(
         &self,
@@ -199,7 +198,7 @@ impl TextIndex {
         out
     }
 
-    /// Decodes a directory: of a segment of `n_rows` rows, in the sections that `place` finds. Errors: `Corrupted`.
+    /// Decodes the directory for a segment of `n_rows` rows. `place` locates the sections. Errors: `Corrupted`.
     pub fn decode(
         n_rows: u32,
         place: impl Fn(TextSection) -> Result<Range<u64>>,
@@ -221,7 +220,7 @@ impl TextIndex {
         reader.end()?;
         Ok(Self {
             n_rows,
-            // No more than there are rows.
+            // Bounded by the row count.
             texts: texts as u32,
             tokens,
             width: width as u8,
@@ -230,7 +229,7 @@ impl TextIndex {
         })
     }
 
-    /// The bytes it takes in memory, about.
+    /// Approximate memory usage in bytes.
     pub fn memory_bytes(&self) -> usize {
         size_of::<Self>() + self.dictionary.memory_bytes()
     }

@@ -1,4 +1,4 @@
-//! What a search needs of one index, all in memory.
+//! The postings of a query in one index, loaded into memory.
 
 use std::ops::Range;
 
@@ -10,20 +10,20 @@ use crate::error::Result;
 use crate::filter::RowMask;
 use crate::index::cursor::corrupt;
 
-/// The lists of the tokens of a query, and the lengths of all texts.
+/// The posting lists of a query's tokens, and all field lengths.
 #[derive(Debug, Clone)]
 pub struct Postings {
     n_rows: u32,
     texts: u32,
     tokens: u64,
     lengths: Lengths,
-    /// One for each token that was asked for; `None` where no row has it.
+    /// A list per query token; `None` if the token does not occur.
     pub(super) lists: Vec<Option<List>>,
-    /// The rows that have a token with the prefix, where one was asked for.
+    /// The rows that match the query's prefix, if it has one.
     pub(super) prefixed: Option<RowMask>,
 }
 
-/// Tokens of each row.
+/// The token count of each row.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Lengths {
     width: u8,
@@ -49,19 +49,19 @@ impl Lengths {
     }
 }
 
-/// What scores are measured by: counted over all rows that live, wherever they lie.
+/// BM25 corpus statistics over all live rows.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Corpus {
-    /// Rows that have any token.
+    /// The number of rows with at least one token.
     pub texts: u64,
-    /// Their tokens.
+    /// The total token count.
     pub tokens: u64,
-    /// For each token of the query, the rows that have it.
+    /// The document frequency of each query token.
     pub having: Vec<u64>,
 }
 
 impl Corpus {
-    /// Adds what another part has.
+    /// Adds the statistics of another part.
     pub fn add(&mut self, more: &Self) {
         self.texts += more.texts;
         self.tokens += more.tokens;
@@ -74,7 +74,7 @@ impl Corpus {
 }
 
 impl Postings {
-    /// Of rows without any text.
+    /// Creates empty postings, for rows without text.
     pub fn none(n_rows: u32) -> Self {
         Self {
             n_rows,
@@ -89,7 +89,7 @@ impl Postings {
         }
     }
 
-    /// Opens what was found: `lists` are those that [`Found::lists`] names, with their bytes. Errors: `Corrupted`.
+    /// Opens the located lists. `lists` holds the ranges from [`Found::lists`] with their bytes. Errors: `Corrupted`.
     pub fn open(
         index: &TextIndex,
         found: Found,
@@ -140,18 +140,18 @@ impl Postings {
         self.texts > 0
     }
 
-    /// Rows of the segment.
+    /// The segment's row count.
     pub fn n_rows(&self) -> usize {
         self.n_rows as usize
     }
 
-    /// Tokens of a row's text.
+    /// The token count of a row.
     #[inline]
     pub fn length(&self, row: u32) -> u32 {
         self.lengths.get(row)
     }
 
-    /// Bytes that [`Self::count`] looks at, about: none where all rows live.
+    /// Estimated bytes that [`Self::count`] scans; 0 if all rows are live.
     pub fn bytes_to_count(&self, live: &RowMask) -> u64 {
         let n_dead = self.n_rows().saturating_sub(live.count()) as u64;
         let listed = self
@@ -161,12 +161,12 @@ impl Postings {
             .map(|list| u64::from(list.count));
         match n_dead {
             0 => 0,
-            // Their bitmap, their lengths, and the lists.
+            // The deleted rows' bitmap and lengths, plus the lists.
             _ => self.n_rows() as u64 / 8 + 4 * n_dead + 2 * listed.sum::<u64>(),
         }
     }
 
-    /// Counts the rows that live. Errors: `Corrupted`.
+    /// Computes corpus statistics over the live rows. Errors: `Corrupted`.
     pub fn count(&self, live: &RowMask) -> Result<Corpus> {
         let mut corpus = Corpus {
             texts: self.texts.into(),
@@ -194,7 +194,7 @@ impl Postings {
         Ok(corpus)
     }
 
-    /// Whether a row has one of the tokens that were asked for, by its place. Errors: `Corrupted`.
+    /// Whether `row` contains the query token at index `token`. Errors: `Corrupted`.
     pub fn has(&self, token: usize, row: u32) -> Result<bool> {
         match self.lists.get(token) {
             Some(Some(list)) => list.has(row),
@@ -202,7 +202,7 @@ impl Postings {
         }
     }
 
-    /// The rows that have each token and the prefix, or any of them. Errors: `Corrupted`.
+    /// The rows that match every token and the prefix if `each` is set, otherwise any of them. Errors: `Corrupted`.
     pub fn matching(&self, each: bool) -> Result<RowMask> {
         let n_rows = self.n_rows();
         let mut found: Option<RowMask> = None;

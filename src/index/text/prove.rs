@@ -1,4 +1,4 @@
-//! Reads inverted lists back and compares them with the texts they were made from.
+//! Verifies a text index by reading it back and comparing it with its source text.
 
 use std::ops::Range;
 
@@ -11,10 +11,10 @@ use crate::error::Result;
 use crate::index::dictionary::KeyRange;
 use crate::index::prove::unproved;
 
-/// Compares every token, row and count of an index with what was cut when it was made, the lengths with the counts, and
-/// that heads bound their blocks. `file` is the index file; `expected` has for each row the sum of its tokens' hashes.
+/// Verifies all postings against the tokenizer's output, the field lengths against the term frequencies, and the block bounds.
+/// `file` is the index file; `expected` holds the sum of each row's token hashes.
 ///
-/// Errors: `Internal` where they differ; of the reading.
+/// Errors: `Internal` on a mismatch; from reading.
 pub fn prove_text(index: &TextIndex, expected: &[u64], file: &Bytes) -> Result<()> {
     let part = |range: Range<u64>| {
         let range = range.start as usize..range.end as usize;
@@ -25,7 +25,7 @@ pub fn prove_text(index: &TextIndex, expected: &[u64], file: &Bytes) -> Result<(
     };
     let lengths = part(index.lengths())?;
     let none = Postings::open(index, super::Found::default(), &[], lengths)?;
-    // What the lists say of each row: the sum of hashes, and how many tokens.
+    // Each row's hash sum and token count according to the lists.
     let mut found = vec![(0_u64, 0_u32); index.n_rows()];
     let mut n_tokens = 0;
     let mut last: Option<Vec<u8>> = None;

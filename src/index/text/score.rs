@@ -1,43 +1,42 @@
-//! What a row scores: Okapi BM25 (Robertson and others, 1994), with the weight of tokens that a query repeats.
+//! Okapi BM25 scoring (Robertson et al., 1994), with query term frequency weighting.
 
 use super::postings::Corpus;
 use crate::types::FullText;
 
-/// Texts shorter than this have their part of the formula worked out once,
+/// The term frequency factor is precomputed for field lengths below this.
 const LENGTHS_KNOWN: usize = 256;
-/// for tokens that they have no more often than this.
+/// The highest term frequency that is precomputed.
 const COUNTS_KNOWN: usize = 4;
 
-/// How many times its weight a token adds at most, whatever `k1` allows: it would have to be in a text as often. Where one
-/// is, sums of such scores are not exact.
+/// Assumed cap on the term frequency factor, whatever `k1` is. Exceeding it takes a term frequency this high, and makes score
+/// sums inexact.
 const SHARE_MAX: f64 = 1_024.0;
 
-/// Scores rows of all parts alike.
+/// A BM25 scorer shared by all parts of a search.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Scorer {
     k1: f64,
     /// `k1 (1 - b)`.
     norm: f64,
-    /// `k1 b / average`, where texts have so many tokens on average.
+    /// `k1 b / average`, where `average` is the mean field length.
     norm_a_token: f64,
-    /// For each token of the query what a row scores that has nothing else, at most.
+    /// The weight of each query token: IDF times the query frequency factor.
     weights: Vec<f64>,
-    /// A power of two above all scores. What a token adds is rounded to what can be added to this: then sums are exact, and
-    /// the same in any order.
+    /// A power of two above all scores. Term scores are rounded to its precision, so sums are exact and order-independent.
     above: f64,
-    /// The parts of the formula worked out: for each count from 1 those of each length from 0.
+    /// Precomputed term frequency factors, by frequency (from 1), then length (from 0).
     known: Box<[f64]>,
 }
 
 impl Scorer {
-    /// Makes one for the tokens of a query, of which each is there so many times.
+    /// Creates a scorer; `asked` holds each token's frequency in the query.
     ///
-    /// With N texts of which n have the token, f of it in a text and q of it in the query, a row scores the sum of
+    /// With N texts, document frequency n, term frequency f and query frequency q, a row scores the sum of
     /// `ln(1 + (N - n + 0.5) / (n + 0.5)) f (k1 + 1) / (f + k1 (1 - b + b length / average)) q (k3 + 1) / (q + k3)`.
     pub fn new(text: &FullText, asked: &[u32], corpus: &Corpus) -> Self {
         let texts = corpus.texts as f64;
         let (k1, b, k3) = (text.k1.0, text.b.0, text.k3.0);
-        // A text that counts has a token.
+        // Every counted text has at least one token.
         let average = (corpus.tokens as f64 / texts.max(1.0)).max(1.0);
         let weight = |(asked, having): (&u32, &u64)| {
             let (asked, having) = (f64::from(*asked), (*having as f64).min(texts));
@@ -68,7 +67,7 @@ impl Scorer {
         count * (self.k1 + 1.0) / (count + (self.norm + self.norm_a_token * length))
     }
 
-    /// What a text scores that has each token so many times, and last as many with the prefix.
+    /// Scores a text. `counts` holds each token's frequency, followed by the number of prefix matches.
     pub fn score(&self, counts: &[u32], length: u32) -> f64 {
         let parts = counts
             .iter()
@@ -84,7 +83,7 @@ impl Scorer {
         self.weights.get(token).copied().unwrap_or(0.0)
     }
 
-    /// What a token adds to the score of a row that has it `count` times.
+    /// The score of a token with term frequency `count`.
     #[inline]
     pub(super) fn part(&self, weight: f64, count: u32, length: u32) -> f64 {
         let (more, short) = (count.wrapping_sub(1) as usize, length as usize);
@@ -94,21 +93,21 @@ impl Scorer {
         };
         let part = weight * known.map_or_else(|| self.work_out(count, length), |known| *known);
         let (rounded, least) = (part + self.above - self.above, self.unit());
-        // What a row has is never nothing. (`f64::max` costs more.)
+        // A match never scores 0. (`f64::max` is slower.)
         match rounded > least {
             true => rounded,
             false => least,
         }
     }
 
-    /// What a token adds is a multiple of this.
+    /// The granularity of term scores.
     fn unit(&self) -> f64 {
         self.above * f64::EPSILON
     }
 
-    /// No row scores more by a token that it has `most` times at most, in a text of `least` tokens at least.
+    /// An upper bound on the term score, given the maximum term frequency and minimum field length.
     pub(super) fn bound(&self, weight: f64, most: u16, least: u16) -> f64 {
-        // Rounding may order two rows the other way by a few units of the last place, and then by one of those that are added.
+        // Rounding can invert two scores by a few ULPs, and quantization by one more `unit`.
         const ROUNDED: f64 = 1.0 + 1e-12;
         let part = match most {
             u16::MAX => weight * (self.k1 + 1.0),
@@ -118,7 +117,7 @@ impl Scorer {
     }
 }
 
-/// A power of two that is at least twice a number, which is at least 1. Where there is none it is one that rounds nothing.
+/// A power of two at least twice `number`, which is at least 1. On overflow, returns one that disables rounding.
 fn power_above(number: f64) -> f64 {
     const EXPONENT: u64 = 0x7ff << 52;
     match number < f64::MAX / 8.0 {

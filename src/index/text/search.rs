@@ -1,9 +1,8 @@
-//! The rows with the highest scores, from the lists of a query's tokens.
+//! Top-k BM25 search over the posting lists of a query's tokens.
 //!
-//! Rows are taken in windows, ascending. What the heads of blocks say that each token can add there at most tells which
-//! windows have no row that enters, and which tokens decide: rows that have only others of them cannot enter either
-//! (MaxScore of Turtle and Flood, 1995, by blocks). Those that decide are added up first, then what the others add to the
-//! same rows; what a token adds is rounded so that sums are the same in any order.
+//! Uses a block-max variant of MaxScore (Turtle and Flood, 1995) over ascending row windows. Block headers bound each token's
+//! score, which prunes whole windows and identifies the essential tokens: a row with none of them is not competitive. Essential
+//! tokens are scored first, then the others for the same rows. Term scores are rounded so that sums are order-independent.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -17,19 +16,19 @@ use crate::error::Result;
 use crate::filter::RowMask;
 use crate::index::sparse::Scored;
 
-/// What a token with the prefix adds.
+/// The score of a prefix match.
 const PREFIX_SCORE: f64 = 1.0;
-/// Room reserved up front; more rows take more as they arrive.
+/// Cap on the initial heap capacity.
 const RESERVED_MAX: usize = 1_024;
 
-/// Takes the rows that score.
+/// A collector of scored rows.
 trait Keep {
-    /// A row enters if it scores more.
+    /// The score a row must exceed to be collected.
     fn worst(&self) -> f64;
     fn keep(&mut self, row: u32, score: f64);
 }
 
-/// All of them.
+/// Collects every match.
 impl Keep for Vec<Scored> {
     fn worst(&self) -> f64 {
         0.0
@@ -40,11 +39,11 @@ impl Keep for Vec<Scored> {
     }
 }
 
-/// The best ones.
+/// Collects the top `k`.
 struct Best {
     k: usize,
     floor: f64,
-    /// The last of those kept is on top. Scores as their bits, which order them, as they are above 0.
+    /// The top-k heap, worst on top. Scores are positive, so their bits sort correctly.
     kept: BinaryHeap<(Reverse<u64>, u32)>,
 }
 
@@ -66,8 +65,7 @@ impl Keep for Best {
 }
 
 impl Postings {
-    /// The `k` of some rows with the highest scores, best first; those that are alike by their numbers. Rows that score
-    /// less than `floor` may be left out.
+    /// The top `k` of `rows`, best first, with ties broken by row number. Rows that score below `floor` may be omitted.
     ///
     /// Errors: `Corrupted`.
     pub fn best(
@@ -94,7 +92,7 @@ impl Postings {
         Ok(sorted.map(scored).collect())
     }
 
-    /// All of some rows that have any token, ascending, with their scores. Errors: `Corrupted`.
+    /// Scores all of `rows` that match any token, in row order. Errors: `Corrupted`.
     pub fn all(&self, scorer: &Scorer, rows: &RowMask) -> Result<Vec<Scored>> {
         let mut all = Vec::new();
         self.search(scorer, rows, &mut all)?;
@@ -115,7 +113,7 @@ impl Postings {
         let search = Search {
             postings: self,
             scorer,
-            // Most searches look at all rows.
+            // Most searches are unfiltered.
             wanted: Some(rows).filter(|rows| rows.count() < self.n_rows()),
             cursors,
             prefixed,
@@ -125,25 +123,25 @@ impl Postings {
     }
 }
 
-/// One search on its way.
+/// The state of one search.
 struct Search<'a> {
     postings: &'a Postings,
     scorer: &'a Scorer,
-    /// Some rows; `None` for all.
+    /// The candidate rows; `None` for all.
     wanted: Option<&'a RowMask>,
-    /// Of the tokens that any row has.
+    /// A cursor per token that occurs in the index.
     cursors: Vec<Cursor<'a>>,
-    /// Those of the rows wanted that have a token with the prefix.
+    /// The candidates that match the prefix.
     prefixed: Option<RowMask>,
     sums: Sums,
 }
 
 impl Search<'_> {
-    /// Goes through the rows before `end`.
+    /// Searches the rows below `end`.
     fn run(mut self, end: u32, kept: &mut impl Keep) -> Result<()> {
         let mut next = Some(0);
         while let Some(start) = next.filter(|start| *start < end) {
-            // Rows with the prefix are looked up by words.
+            // Align to the words of the prefix bitmap.
             let start = start / 64 * 64;
             let window = start..start.saturating_add(WINDOW_ROWS).min(end);
             self.look(&window, kept)?;
@@ -157,7 +155,7 @@ impl Search<'_> {
         Ok(())
     }
 
-    /// Finds the rows of a window that enter.
+    /// Collects the competitive rows of a window.
     fn look(&mut self, window: &Range<u32>, kept: &mut impl Keep) -> Result<()> {
         let worst = kept.worst();
         let mut most = self.prefixed.as_ref().map_or(0.0, |_| PREFIX_SCORE);
@@ -191,7 +189,7 @@ impl Search<'_> {
         Ok(())
     }
 
-    /// Adds up what the rows of a window score that have the prefix or a token that decides.
+    /// Scores the rows of a window that match the prefix or an essential token.
     fn add_up(&mut self, window: &Range<u32>) -> Result<()> {
         let (postings, scorer, sums) = (self.postings, self.scorer, &mut self.sums);
         let place = |row: u32| (row - window.start) as usize;
@@ -220,11 +218,11 @@ impl Search<'_> {
     }
 }
 
-/// Finds which tokens decide whether a row enters: what the others add at most is not enough.
+/// Marks the essential tokens: the bounds of the others sum to at most `worst`.
 fn decide(cursors: &mut [Cursor<'_>], worst: f64) {
     cursors.iter_mut().for_each(|cursor| cursor.decides = true);
     let mut sum = 0.0;
-    // The least first. They are few.
+    // Lowest bound first. There are few cursors.
     while let Some(cursor) = cursors
         .iter_mut()
         .filter(|cursor| cursor.decides)
@@ -238,7 +236,7 @@ fn decide(cursors: &mut [Cursor<'_>], worst: f64) {
     }
 }
 
-/// The one token that rows of a window can have, if there is no other.
+/// The only token that can occur in the window, if there is exactly one.
 fn only<'a, 'b>(cursors: &'a mut [Cursor<'b>]) -> Option<&'a mut Cursor<'b>> {
     let mut some = cursors.iter_mut().filter(|cursor| cursor.most > 0.0);
     some.next().filter(|_| some.next().is_none())

@@ -1,13 +1,13 @@
-//! What rows score, while it is added up.
+//! Score accumulators.
 
-/// Rows of a window: their sums stay in the processor's nearest cache.
+/// Rows per window; their accumulators fit the L1 cache.
 pub(super) const WINDOW_ROWS: u32 = 4_096;
 pub(super) const WINDOW_WORDS: usize = WINDOW_ROWS as usize / 64;
 
-/// What the rows of a window score so far; all 0 between windows.
+/// The partial scores of a window's rows; all 0 between windows.
 pub(super) struct Sums {
     sums: [f64; WINDOW_ROWS as usize],
-    /// The places of those that have something, in the order in which they came.
+    /// The offsets of the non-zero scores, in insertion order.
     places: [u16; WINDOW_ROWS as usize],
     n_places: usize,
 }
@@ -28,13 +28,13 @@ impl Sums {
         self.sums.get(at).is_some_and(|sum| *sum > 0.0)
     }
 
-    /// Adds to the row at a place of the window.
+    /// Adds to the score at window offset `at`.
     #[inline]
     pub(super) fn add(&mut self, at: usize, more: f64) {
         if let Some(sum) = self.sums.get_mut(at) {
             let is_new = *sum == 0.0;
             *sum += more;
-            // Where the row is known the next place is written for nothing: that costs less than a branch.
+            // Write unconditionally, even for a row already seen: cheaper than a branch.
             if let Some(place) = self.places.get_mut(self.n_places) {
                 *place = at as u16;
             }
@@ -42,14 +42,14 @@ impl Sums {
         }
     }
 
-    /// Hands over the rows that have more than `worst`, ascending, and forgets all.
+    /// Calls `each` in row order for scores above `worst`, and resets all scores.
     pub(super) fn take(&mut self, worst: f64, mut each: impl FnMut(usize, f64)) {
         let mut enough = [0_u64; WINDOW_WORDS];
         let mut any = false;
         for place in self.places.iter().take(std::mem::take(&mut self.n_places)) {
             let at = usize::from(*place);
             if let Some((sum, word)) = self.sums.get_mut(at).zip(enough.get_mut(at / 64)) {
-                // Few have, once the best of a window or two are known.
+                // Rarely true after the first window or two.
                 match *sum > worst {
                     true => {
                         *word |= 1 << (at % 64);

@@ -15,7 +15,7 @@ use crate::types::{AttrId, AttributeType, Factor, FullText, NamespaceSchema, Sca
 
 const ATTR: AttrId = AttrId(0);
 
-/// Words are tokens.
+/// A whitespace tokenizer.
 fn cut(text: &str, each: &mut dyn FnMut(&str)) {
     text.split_whitespace().for_each(each);
 }
@@ -30,7 +30,7 @@ fn rows(texts: &[Option<String>]) -> RecordBatch {
     RecordBatch::try_new(layout::arrow_schema(&schema), columns).expect("rows")
 }
 
-/// An index, and a file that has it after some other bytes.
+/// Builds an index, and a file that holds it at a non-zero offset.
 fn made(texts: &[Option<String>]) -> (TextIndex, Bytes) {
     let chunks = [rows(texts)];
     let draft = build_text(&chunks, ATTR, 100, cut).expect("built");
@@ -70,7 +70,7 @@ fn postings(index: &TextIndex, file: &Bytes, tokens: &[&str], prefix: Option<&st
     Postings::open(index, found, &lists, lengths).expect("opened")
 }
 
-/// Word `n` is in every `n + 1`-th text, or so; texts are of very different lengths.
+/// Term `n` occurs in about one in `n + 1` texts; lengths vary widely.
 fn texts(n_rows: usize, seed: u64) -> Vec<Option<String>> {
     let mut state = seed;
     let mut next = move || {
@@ -96,7 +96,7 @@ fn texts(n_rows: usize, seed: u64) -> Vec<Option<String>> {
     (0..n_rows).map(|row| text(row, &mut next)).collect()
 }
 
-/// The formula, text by text.
+/// Brute-force BM25.
 fn naive(
     texts: &[Option<String>],
     live: &RowMask,
@@ -204,7 +204,7 @@ fn best_rows_are_those_of_the_formula_whatever_the_weights_and_deletions() {
                 let found = postings.best(&scorer, live, k, 0.0).expect("searched");
                 let expected = &expected[..k.min(expected.len())];
                 assert_alike(&found, expected, &what);
-                // What is known from elsewhere leaves out no more than it may.
+                // An external score floor must not prune competitive rows.
                 let floor = expected
                     .last()
                     .map_or(1.0, |(_, score)| score * (1.0 - 1e-9));
@@ -239,15 +239,15 @@ fn weights_beyond_sense_find_the_same_rows() {
     };
     let expected = naive(&texts, &all, &weighed(1e17), &asked);
     assert_alike(&search(1e17), &expected, "1e17");
-    // The formula itself has no number for the last one.
+    // The reference formula overflows for this value.
     let found = search(f64::MAX);
     assert!(found.len() == expected.len() && found.iter().all(|one| one.score > 0.0));
 }
 
 #[test]
 fn rows_before_a_window_do_not_count_in_it_where_others_were_left_out() {
-    // Blocks of the frequent token begin in windows that nothing is read of, as no row there enters. A window is 4,096 rows
-    // long: those before it that lie as rare ones do within theirs are frequent ones.
+    // Blocks of the frequent token start in pruned windows. With 4,096-row windows, their earlier rows share window offsets
+    // with rows of the rare token.
     let text = |row: usize| match (row % 40, row % 10_000) {
         (0, _) => "often",
         (_, 16) => "rare",
@@ -297,7 +297,7 @@ fn index_of_other_texts_is_not_proved() {
         let proved = prove_text(&index, &draft.sums, &file);
         assert_eq!(proved.is_ok(), is_alike, "{other}");
     }
-    // Damage of the lengths alone.
+    // Corrupt only the lengths.
     let mut damaged = file.to_vec();
     damaged[index.lengths().start as usize] += 1;
     let draft = build_text(&[rows(&texts("b b c"))], ATTR, 0, cut).expect("built");

@@ -1,8 +1,7 @@
-//! At most so many rows that are alike: `limit.per`.
+//! Per-group result limits: `limit.per`.
 //!
-//! The first `k` rows under such a limit can be found part by part: of each part its own first `k` are enough. A
-//! row of a part with `k` before it there has as many before it in the whole, for what the whole leaves out for
-//! being alike, it leaves out in favour of rows that come even earlier.
+//! Merging each part's own top `k` yields the global top `k`. A row preceded by `k` rows in its part is preceded by as many
+//! globally, because the group limit only drops a row in favour of earlier ones.
 
 use std::collections::HashMap;
 
@@ -16,7 +15,7 @@ use crate::query::request::LimitPer;
 use crate::rows::ScalarColumn;
 use crate::types::{AttrId, AttributeType, NamespaceSchema, limits};
 
-/// A limit of rows that are alike, bound to a schema.
+/// A per-group limit, bound to a schema.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BoundPer {
     attrs: Vec<AttrId>,
@@ -24,8 +23,8 @@ pub struct BoundPer {
 }
 
 impl BoundPer {
-    /// Binds a limit. Errors: `InvalidRequest` for no attribute or too many, for one that is unknown or no single
-    /// value, and for a limit out of range.
+    /// Binds a limit.
+    /// Errors: `InvalidRequest` for zero or too many attributes, an unknown or non-scalar attribute, or a limit out of range.
     pub fn bind(per: &LimitPer, schema: &NamespaceSchema) -> Result<Self> {
         let within = |what: &str, most: usize, found: usize| match (1..=most).contains(&found) {
             true => Ok(()),
@@ -50,7 +49,7 @@ impl BoundPer {
         })
     }
 
-    /// The attributes it looks at.
+    /// The grouping attributes.
     pub(super) fn attrs(&self) -> impl Iterator<Item = AttrId> + '_ {
         self.attrs.iter().copied()
     }
@@ -60,7 +59,7 @@ impl BoundPer {
     }
 }
 
-/// The columns that tell whether rows of a batch are alike.
+/// The group key columns of a batch.
 pub(super) struct AlikeColumns<'a>(Vec<Option<ScalarColumn<'a>>>);
 
 impl AlikeColumns<'_> {
@@ -73,7 +72,7 @@ impl AlikeColumns<'_> {
     }
 }
 
-/// Sorts rows and keeps the first `k`, passing over those of which there are enough alike before them.
+/// Sorts rows and keeps the first `k`, skipping rows whose group is full.
 pub fn cut<T: Ord>(
     rows: &mut Vec<T>,
     k: usize,

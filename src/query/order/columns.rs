@@ -1,4 +1,4 @@
-//! What an order's keys are made from, in one batch.
+//! The sort key columns of one batch.
 
 use arrow::array::{Float64Array, RecordBatch};
 
@@ -13,7 +13,7 @@ pub(super) struct KeyColumns<'a> {
 }
 
 impl<'a> KeyColumns<'a> {
-    /// Those of an order by attributes; a column that the batch does not have is missing everywhere.
+    /// Resolves the columns for an order by attributes; an absent column reads as missing.
     pub(super) fn of_keys(keys: &[BoundKey], batch: &'a RecordBatch) -> Self {
         let id = ScalarColumn::of(rows::id_column(batch).as_ref());
         let mut columns: Vec<_> = keys
@@ -30,7 +30,7 @@ impl<'a> KeyColumns<'a> {
         Self { columns }
     }
 
-    /// Those of an order by score, one score a row.
+    /// Resolves the columns for an order by score, given one score per row.
     pub(super) fn of_scores(scores: &'a Float64Array, batch: &'a RecordBatch) -> Self {
         let id = ScalarColumn::of(rows::id_column(batch).as_ref());
         Self {

@@ -1,4 +1,4 @@
-//! Orders by attributes or by a score: keys that compare as bytes, and the first `k` rows in memory bounded by `k`.
+//! Sorting by attributes or score: byte-comparable keys, and top-k in `O(k)` memory.
 //!
 //! A row's key is the concatenation of its values and its id, each as `key.rs` writes it. A descending value is
 //! inverted bit by bit. Missing values thus come first ascending and last descending, equal rows by id. A score is
@@ -27,38 +27,38 @@ use crate::index::{Indexed, Lookup, TopKey};
 use crate::rows::sparse;
 use crate::types::{AttrId, AttributeType, NamespaceSchema, ScalarType, Value, limits};
 
-/// Room reserved up front; a larger `k` grows only as rows arrive.
+/// Cap on the initial heap capacity.
 const RESERVED_MAX: usize = 1_024;
 
-/// One key of an order, bound to a schema.
+/// A sort key, bound to a schema.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BoundKey {
-    /// What is compared.
+    /// The id or attribute to compare.
     pub target: Target,
     /// Whether the order is descending.
     pub descending: bool,
 }
 
-/// What an order compares before ids.
+/// The sort criterion; ties are broken by id.
 #[derive(Debug, Clone, PartialEq)]
 pub enum OrderBy {
-    /// These keys, one after the other; none order by id alone.
+    /// Sort keys by priority; if empty, rows sort by id alone.
     Keys(Vec<BoundKey>),
-    /// A score, highest first; rows it does not find are in no answer.
+    /// A score, highest first; rows that do not match are excluded.
     Score(BoundScore),
 }
 
 /// An order of rows, bound to a schema.
 #[derive(Debug, Clone, PartialEq)]
 pub struct BoundOrder {
-    /// What it compares.
+    /// The sort criterion.
     pub by: OrderBy,
-    /// How many rows that are alike it lets through.
+    /// The per-group limit.
     pub per: Option<BoundPer>,
 }
 
 impl BoundOrder {
-    /// Adds the columns that it looks at besides ids, which it always does.
+    /// Adds the columns it reads, apart from the id, which is always read.
     pub fn columns(&self, into: &mut Columns) {
         match &self.by {
             OrderBy::Keys(keys) => keys.iter().for_each(|key| into.add(key.target)),
@@ -69,8 +69,7 @@ impl BoundOrder {
         }
     }
 
-    /// The order of a segment's rows as its columns tell it, where its rows are in the order of ids; `None` where they
-    /// do not tell all, or have no say.
+    /// The equivalent index sort keys for a segment stored in id order; `None` if its columns cannot serve the order.
     pub fn by_columns(&self, lookup: Lookup<'_>) -> Option<Vec<TopKey>> {
         let OrderBy::Keys(keys) = &self.by else {
             return None;
@@ -84,11 +83,11 @@ impl BoundOrder {
             match key.target {
                 Target::Id => {
                     found.push(TopKey::Row { descending });
-                    // No two rows have the same.
+                    // Ids are unique, so later keys are irrelevant.
                     break;
                 }
                 Target::Attribute(attr) => match lookup(attr) {
-                    // All rows are alike.
+                    // All rows tie.
                     Indexed::Absent => {}
                     Indexed::By(index) => found.push(TopKey::Column { index, descending }),
                     Indexed::Not => return None,
@@ -98,7 +97,7 @@ impl BoundOrder {
         Some(found)
     }
 
-    /// The score it compares, if that looks at text.
+    /// The score, if it has a text clause.
     pub fn by_text(&self) -> Option<&BoundScore> {
         match &self.by {
             OrderBy::Score(score) => Some(score).filter(|score| !score.texts().is_empty()),
@@ -106,14 +105,14 @@ impl BoundOrder {
         }
     }
 
-    /// Whether it compares a score that looks at text and at nothing else.
+    /// Whether the order is by a score that reads only text.
     pub fn is_by_text_alone(&self) -> bool {
         let mut columns = Columns::default();
         self.columns(&mut columns);
         self.by_text().is_some() && columns.attrs.is_empty() && !columns.id
     }
 
-    /// The attribute and the query of an order by one product of sparse vectors, which lets all rows through.
+    /// The attribute and query vector, if the order is a single sparse dot product without a per-group limit.
     pub fn by_sparse(&self) -> Option<(AttrId, &Arc<[sparse::Entry]>)> {
         match &self.by {
             OrderBy::Score(score) if self.per.is_none() => score.sparse(),
@@ -121,7 +120,7 @@ impl BoundOrder {
         }
     }
 
-    /// Whether ids alone decide, and then whether they descend.
+    /// Returns `Some(descending)` if the order is by id alone.
     pub fn by_id(&self) -> Option<bool> {
         match &self.by {
             OrderBy::Keys(keys) if self.per.is_none() => match keys.first() {
@@ -170,23 +169,23 @@ fn bind_key(key: &OrderKey, schema: &NamespaceSchema) -> Result<BoundKey> {
     Ok(bound(Target::Attribute(attribute.id)))
 }
 
-/// Says that an attribute is not in the schema.
+/// Builds the error for an attribute that is not in the schema.
 pub(super) fn not_found(name: &str) -> Error {
     let name: String = name.chars().take(200).collect();
     Error::invalid(format!("attribute `{name}` not found"))
 }
 
-/// A row's place in an order: comparable with those of any other batch under the same order.
+/// A row's encoded sort key, comparable across batches under the same order.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SortKey(Box<[u8]>);
 
 impl SortKey {
-    /// Its bytes, which compare as it does.
+    /// The order-preserving bytes.
     pub fn bytes(&self) -> &[u8] {
         &self.0
     }
 
-    /// The score of a row of an order by score; `None` if the key is of another order.
+    /// Decodes the score; `None` if the order is not by score.
     pub fn score(&self) -> Option<f64> {
         let inverted: Vec<u8> = self.0.iter().take(9).map(|byte| !byte).collect();
         match key::decode(ScalarType::Float, &mut inverted.as_slice()) {
@@ -196,16 +195,16 @@ impl SortKey {
     }
 }
 
-/// A row that was kept.
+/// A collected row.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Ranked {
-    /// Its place in the order.
+    /// The sort key.
     pub key: SortKey,
-    /// The batch it is of, as the caller numbered it.
+    /// The caller's batch index.
     pub batch: usize,
-    /// Its row there.
+    /// The row within the batch.
     pub row: usize,
-    /// Rows are alike where these are equal; empty where it does not matter.
+    /// The group key; empty without a per-group limit.
     pub alike: Box<[u8]>,
 }
 
@@ -232,9 +231,9 @@ pub struct OrderTop {
 
 #[derive(Debug, Clone)]
 enum Kept {
-    /// The last of those kept is on top.
+    /// A top-k heap, worst on top.
     First(BinaryHeap<Ranked>),
-    /// Cut to the first `k` now and then; `last` is the last of them once there are so many.
+    /// A buffer periodically truncated to `k` rows; `last` is the k-th key, once there is one.
     Cut {
         rows: Vec<Ranked>,
         last: Option<SortKey>,
@@ -242,7 +241,7 @@ enum Kept {
 }
 
 impl OrderTop {
-    /// Makes an empty collection.
+    /// Creates an empty collector.
     pub fn new(order: Arc<BoundOrder>, k: usize) -> Self {
         let kept = match order.per {
             None => Kept::First(BinaryHeap::with_capacity(k.min(RESERVED_MAX))),
@@ -289,7 +288,7 @@ impl OrderTop {
         let order = Arc::clone(&self.order);
         let alike = order.per.as_ref().map(|per| per.resolve(batch));
         for row in rows {
-            // The scratch buffer is compared first: a row that cannot enter allocates nothing.
+            // Compare in the scratch buffer first, so a non-competitive row allocates nothing.
             columns.encode(row, &mut self.scratch);
             match &mut self.kept {
                 Kept::First(heap) => offer(heap, self.k, &self.scratch, batch_index, row),

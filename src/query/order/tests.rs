@@ -124,7 +124,7 @@ proptest! {
         top.offer_rows(0, &left, &RowMask::all(left.num_rows()));
         let mut other = OrderTop::new(order, k);
         other.offer_rows(1, &right, &RowMask::all(right.num_rows()));
-        // Parts merged are as one scan of everything.
+        // Merging the parts must equal a single scan.
         let mut kept = top.into_sorted();
         kept.extend(other.into_sorted());
         super::cut(&mut kept, k, per.as_ref(), |row| &row.alike);
@@ -165,7 +165,7 @@ fn order_by_what_has_no_order_is_refused() {
     }
 }
 
-/// Of so many rows that some are let go on the way, the last may still be among the first, by its id alone.
+/// A row that arrives after a truncation can still enter the top k on its id alone.
 #[test]
 fn order_top_of_equal_rows_takes_one_that_comes_late_before_the_last_kept() {
     let schema = schema();

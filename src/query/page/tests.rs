@@ -31,7 +31,7 @@ fn asked(keys: &[OrderKey], limit: usize, paging: Paging) -> Query {
     }
 }
 
-/// The first rows of a query over a batch, and the place of each.
+/// The first rows of a query over a batch, with their sort keys.
 fn first(query: &BoundQuery, rows: &[(String, Vec<Value>)]) -> Vec<(usize, Arc<[u8]>)> {
     let batch = batch_of(rows);
     let mask = match &query.filter {
@@ -144,7 +144,7 @@ offset: 0,
     }
 }
 
-/// What makes another query of one that has pages.
+/// A mutation of a paginated query.
 type Change<'a> = &'a dyn Fn(&mut Query);
 
 #[test]

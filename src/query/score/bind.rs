@@ -1,4 +1,4 @@
-//! Gives a rank expression its meaning by asking the schema.
+//! Binds a rank expression to a schema.
 
 use std::sync::Arc;
 
@@ -11,20 +11,20 @@ use crate::rows::raw;
 use crate::types::document::RawValue;
 use crate::types::{AttrId, AttributeType, NamespaceSchema, ScalarType, Value};
 
-/// What an expression's values are, as far as rules ask.
+/// The properties of an expression's values that validation needs.
 #[derive(Debug, Clone, Copy)]
 struct Nature {
-    /// Whether they can be below 0.
+    /// Whether values can be negative.
     signed: bool,
-    /// Whether they are milliseconds.
+    /// Whether values are milliseconds.
     is_time: bool,
 }
 
 impl BoundScore {
-    /// Binds a rank expression; what it asks of text joins `texts`, those of all expressions of a query.
+    /// Binds a rank expression and adds its text clauses to `texts`, which all expressions of a query share.
     ///
-    /// Errors: `InvalidRequest` for an attribute that is unknown or not numeric, for scores that could be negative,
-    /// for an origin of another type, for a duration that is not of times, and for what a filter refuses.
+    /// Errors: `InvalidRequest` for an unknown or non-numeric attribute, a possibly negative score, an origin of the wrong
+    /// type, a duration on a non-datetime, or an invalid filter.
     pub fn bind(
         expr: &ScoreExpr,
         schema: &NamespaceSchema,

@@ -1,9 +1,9 @@
 //! Scores of rows: expressions over attributes and filters, evaluated a batch at a time.
 //!
-//! A row has a score, and is *found* or not: a filter finds what it matches, a sparse vector what it has a product
-//! above 0 with, an attribute finds every row, a sum or
-//! a maximum what one of its clauses finds; a number in a maximum finds none. Rows not found are in no answer.
-//! A missing value scores 0 whatever is made of it, but within a `Max` with a number it counts as that number.
+//! Each row gets a score and either matches (`found`) or not. A filter matches as usual, a sparse vector matches on a positive
+//! product, an attribute matches every row, and a sum or maximum matches if any clause does; a constant in a maximum matches
+//! nothing. Only matching rows are returned. A missing value scores 0 under any function, except in a `Max` with a constant,
+//! where it counts as that constant.
 
 mod bind;
 #[cfg(test)]
@@ -25,7 +25,7 @@ pub use text::TextClause;
 /// A value that a distance is measured from, of the attribute's type.
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Origin {
-    /// Of integers and milliseconds.
+    /// An integer or milliseconds.
     Integer(i128),
     Float(f64),
 }
@@ -35,7 +35,7 @@ enum Node {
     Filter(BoundFilter),
     /// The query, ascending by name.
     Sparse(AttrId, Arc<[sparse::Entry]>),
-    /// The column with the scores of a clause on text.
+    /// The score column of a text clause.
     Text(AttrId),
     Attribute(AttrId),
     Dist(AttrId, Origin),
@@ -46,7 +46,7 @@ enum Node {
     Decay(Box<Node>, Curve),
 }
 
-/// A rank expression that a schema has given its meaning.
+/// A rank expression bound to a schema.
 #[derive(Debug, Clone, PartialEq)]
 pub struct BoundScore {
     root: Node,
@@ -55,26 +55,25 @@ pub struct BoundScore {
 /// The scores of a batch's rows.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Scores {
-    /// One a row, finite and not negative.
+    /// A finite, non-negative score per row.
     pub values: Vec<f64>,
-    /// Which rows are found.
+    /// The matching rows.
     pub found: RowMask,
 }
 
-/// Scores on their way: a missing one is NaN, which nothing else ever is.
+/// Intermediate scores. NaN is reserved for missing values.
 struct Column {
     values: Vec<f64>,
     found: RowMask,
 }
 
 impl BoundScore {
-    /// Adds the columns that it looks at.
+    /// Adds the columns it reads.
     pub fn columns(&self, into: &mut Columns) {
         self.root.columns(into);
     }
 
-    /// The attribute and the query, ascending by name, of a score that is one product of sparse vectors and nothing else:
-    /// as [`SparseColumn::dot`] makes it, where that is above 0.
+    /// The attribute and name-sorted query, if the score is a single sparse dot product: [`SparseColumn::dot`], when positive.
     pub fn sparse(&self) -> Option<(AttrId, &Arc<[sparse::Entry]>)> {
         match &self.root {
             Node::Sparse(attr, query) => Some((*attr, query)),
@@ -82,14 +81,14 @@ impl BoundScore {
         }
     }
 
-    /// The columns with the scores of its clauses on text, which whoever evaluates it puts beside the rows.
+    /// The score columns of the text clauses, which the caller must add to the batch.
     pub fn texts(&self) -> BTreeSet<AttrId> {
         let mut texts = BTreeSet::new();
         self.root.texts(&mut texts);
         texts
     }
 
-    /// The column of a score that is one clause on text and nothing else.
+    /// The score column, if the expression is a single text clause.
     pub fn text_alone(&self) -> Option<AttrId> {
         match &self.root {
             Node::Text(column) => Some(*column),
@@ -97,16 +96,16 @@ impl BoundScore {
         }
     }
 
-    /// Whether only clauses on text find rows: all others have no part in it.
+    /// Whether every leaf is a text clause, so that only text determines the matches.
     pub fn is_found_by_text(&self) -> bool {
         self.root.is_found_by_text()
     }
 
-    /// Scores every row of a batch; a column that it does not have is missing everywhere.
+    /// Scores every row of a batch; an absent column reads as missing.
     pub fn eval(&self, batch: &RecordBatch) -> Scores {
         let Column { mut values, found } = self.root.eval(batch);
         for value in &mut values {
-            // An overflow stays a number that JSON can hold.
+            // Clamp overflow to a value that JSON can represent.
             *value = if value.is_nan() {
                 0.0
             } else {
@@ -162,7 +161,7 @@ impl Node {
         }
     }
 
-    /// Whether it looks at values of attributes, so that a score of 0 is one like any other.
+    /// Whether the node reads attribute values, so that a score of 0 still matches.
     fn is_of_values(&self) -> bool {
         match self {
             Self::Filter(_) | Self::Sparse(..) | Self::Text(_) => false,
@@ -197,7 +196,7 @@ impl Node {
                 values: distances(batch, *attr, *origin),
                 found: RowMask::all(n_rows),
             },
-            // A missing one adds nothing; where all are, so is the sum.
+            // Missing operands are skipped; the sum is missing if all are.
             Self::Sum(clauses) => fold(clauses, batch, None, |sum, more| match sum.is_nan() {
                 true => more,
                 false => sum + if more.is_nan() { 0.0 } else { more },
@@ -257,7 +256,7 @@ fn fold(
     all
 }
 
-/// Dot products with a sparse vector; what is not above 0 is not found, so that no score is negative.
+/// Dot products with a sparse vector. Only positive products match, so no score is negative.
 fn products(batch: &RecordBatch, attr: AttrId, query: &[sparse::Entry]) -> Column {
     let n_rows = batch.num_rows();
     let column = rows::column(batch, attr).and_then(|column| SparseColumn::of(column.as_ref()));
@@ -287,7 +286,7 @@ fn distances(batch: &RecordBatch, attr: AttrId, origin: Origin) -> Vec<f64> {
     }
 }
 
-/// What is made of each value of a numeric column; NaN where it is missing.
+/// Maps each value of a numeric column; missing values become NaN.
 fn numbers(
     batch: &RecordBatch,
     attr: AttrId,
@@ -301,7 +300,7 @@ fn numbers(
         Some(ScalarColumn::Uint(array)) => of_integer(i128::from(array.value(row))),
         Some(ScalarColumn::Datetime(array)) => of_integer(i128::from(array.value(row))),
         Some(ScalarColumn::Float(array)) => of_float(array.value(row)),
-        // Binding lets no other type through.
+        // Binding rejects other types.
         _ => f64::NAN,
     };
     let is_missing = |row: usize| column.is_none_or(|column| column.array().is_null(row));

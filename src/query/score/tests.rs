@@ -219,7 +219,7 @@ fn sparse_scores_are_dot_products_and_what_is_not_above_0_is_not_found() {
         builder.push_row(DocId::Uint(id), &cells).expect("fits");
     }
     let batch = builder.finish().expect("a batch").1;
-    // Not in the order of names, and not of 16 bits.
+    // Unsorted, and not representable as f16.
     let query = [
         ("c", RawValue::Int(3)),
         ("z", RawValue::Float(1e30)),

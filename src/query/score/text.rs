@@ -1,4 +1,4 @@
-//! What a rank expression asks of text.
+//! The text clauses of a rank expression.
 
 use std::sync::Arc;
 
@@ -9,29 +9,28 @@ use crate::text::{self, NoQuery};
 use crate::types::document::RawValue;
 use crate::types::{AttrId, FullText, NamespaceSchema, limits};
 
-/// A clause that scores text. What a row scores depends on all others, so that it is worked out before the expression
-/// is looked at, and lies in a column beside the row.
+/// A BM25 clause. Scores depend on corpus statistics, so they are computed before the expression is evaluated and passed in as
+/// an extra column.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TextClause {
-    /// Whose text.
+    /// The text attribute.
     pub attr: AttrId,
-    /// Where its scores lie.
+    /// The column that holds the scores.
     pub column: AttrId,
-    /// How it is cut and weighed.
+    /// The analyzer and BM25 settings.
     pub settings: FullText,
-    /// Each token once, ascending.
+    /// The sorted, distinct tokens.
     pub tokens: Arc<[Box<str>]>,
-    /// How often the query has each.
+    /// The frequency of each token in the query.
     pub times: Vec<u32>,
-    /// What the last token begins with, where it is a prefix.
+    /// The last token, if it is a prefix.
     pub prefix: Option<Box<str>>,
 }
 
 impl TextClause {
-    /// Finds out what a clause asks, and adds it to the others of its query unless it is one of them. Gives its column.
+    /// Binds a clause, adds it to `clauses` unless it is a duplicate, and returns its score column.
     ///
-    /// Errors: `InvalidRequest` for an attribute that is unknown or whose text is not searched, and for a query that is no
-    /// text or too long.
+    /// Errors: `InvalidRequest` if the attribute is unknown or lacks full-text search, or the query is not text or too long.
     pub(in crate::query) fn bind(
         (name, query, last_as_prefix): (&str, &RawValue, bool),
         schema: &NamespaceSchema,

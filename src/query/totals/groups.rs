@@ -1,4 +1,4 @@
-//! Groups by their keys: found by hash, in order when they end.
+//! The group table: hash lookup by key, and iteration in key order.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,24 +6,24 @@ use std::sync::Arc;
 use super::Running;
 use crate::types::RowMap;
 
-/// The running numbers of some groups.
+/// The accumulators of a set of groups.
 #[derive(Debug, Clone)]
 pub(super) struct Groups {
-    /// Numbers of a group.
+    /// Accumulators per group.
     width: usize,
-    /// In the order of the keys.
+    /// Offsets into `running`, in key order.
     places: BTreeMap<Arc<[u8]>, usize>,
-    /// The same, to be found quickly: rows of a group are many.
+    /// The same mapping, hashed for the per-row lookup.
     found: RowMap<Arc<[u8]>, usize>,
-    /// `width` numbers for each place.
+    /// `width` accumulators per group.
     running: Vec<Running>,
-    /// Places whose groups were let go.
+    /// Offsets freed by evicted groups.
     free: Vec<usize>,
     key_bytes: usize,
 }
 
 impl Groups {
-    /// Begins with none; each group has `width` numbers.
+    /// Creates an empty table with `width` accumulators per group.
     pub(super) fn new(width: usize) -> Self {
         Self {
             width,
@@ -53,7 +53,7 @@ impl Groups {
         self.places.last_key_value().map(|(key, _)| &**key)
     }
 
-    /// Adds a group that is not there yet, with its numbers.
+    /// Inserts a new group with its accumulators.
     pub(super) fn insert(&mut self, key: Arc<[u8]>, numbers: impl Iterator<Item = Running>) {
         let place = match self.free.pop() {
             Some(place) => {
@@ -72,7 +72,7 @@ impl Groups {
         self.found.insert(key, place);
     }
 
-    /// Lets the group with the last key go.
+    /// Evicts the group with the largest key.
     pub(super) fn pop_last(&mut self) {
         if let Some((key, place)) = self.places.pop_last() {
             self.key_bytes -= key.len();

@@ -1,5 +1,4 @@
-//! Numbers over the rows of a segment from its columns: groups by places in dictionaries, whose texts are looked at
-//! only for the groups that are in the answer.
+//! Aggregation over a segment's index columns. Groups by dictionary ordinal, and resolves values only for the groups returned.
 
 use std::sync::Arc;
 
@@ -12,11 +11,11 @@ use crate::index::{
 use crate::query::key;
 use crate::types::{RowMap, ScalarType, Value, order_bits};
 
-/// Numbers of groups of a segment that are kept at once, a few dozen bytes each; where there are more, rows are looked at in
-/// order instead, and only the first groups kept.
+/// Maximum accumulators per segment, a few dozen bytes each. Beyond this, aggregation falls back to a row scan that keeps only
+/// the first groups.
 const NUMBERS_MAX: usize = 1 << 18;
 
-/// Numbers that are being computed.
+/// An in-progress aggregation over index columns.
 #[derive(Debug)]
 pub struct IndexedTotals {
     plan: Arc<BoundTotals>,
@@ -28,7 +27,7 @@ pub struct IndexedTotals {
 #[derive(Debug)]
 enum Stage {
     Rows,
-    /// The groups of the answer, and the values of the keys that are places, one key after the other.
+    /// Resolving the ordinals of the result groups, one key at a time.
     Names {
         first: Vec<usize>,
         found: Vec<Option<Named>>,
@@ -36,7 +35,7 @@ enum Stage {
     },
 }
 
-/// Places in a dictionary, ascending, and their values.
+/// Sorted dictionary ordinals and their values.
 #[derive(Debug)]
 struct Named {
     ordinals: Vec<u32>,
@@ -44,9 +43,9 @@ struct Named {
 }
 
 impl IndexedTotals {
-    /// Begins to compute over `rows`; `None` where columns do not tell all that is asked for.
+    /// Starts aggregating `rows`; `None` if the index columns do not cover the plan.
     pub fn new(plan: &Arc<BoundTotals>, rows: Arc<RowMask>, lookup: Lookup<'_>) -> Option<Self> {
-        // The index of a column of single values; `Some(None)` where no row has one.
+        // The index of a scalar column; `Some(None)` if all values are missing.
         let column = |attr| match lookup(attr) {
             Indexed::Absent => Some(None),
             Indexed::By(index) if index.column().is_some() => Some(Some(index)),
@@ -81,7 +80,7 @@ impl IndexedTotals {
 }
 
 impl Work for IndexedTotals {
-    /// The numbers; `None` where there are too many groups to keep.
+    /// The aggregates; `None` if there are too many groups.
     type Found = Option<Totals>;
 
     fn go_on(&mut self, pages: &mut Pages) -> Result<Option<Option<Totals>>> {
@@ -125,12 +124,12 @@ impl Work for IndexedTotals {
     }
 }
 
-/// How the values of a key become small numbers, 0 for a missing one.
+/// The mapping from a key's values to dense codes; 0 means missing.
 #[derive(Debug)]
 enum KeyCodes {
     /// All are missing.
     Missing,
-    /// Places in a dictionary, and one.
+    /// The dictionary ordinal plus one.
     Ordinals(Arc<AttributeIndex>),
     /// In the order in which they are first seen.
     Numbers {
@@ -168,7 +167,7 @@ impl KeyCodes {
         }
     }
 
-    /// What sorts as the value of a code does.
+    /// A sort key that orders codes by their values.
     fn rank(&self, code: u32) -> u128 {
         match self {
             Self::Missing | Self::Ordinals(_) => u128::from(code),
@@ -180,11 +179,11 @@ impl KeyCodes {
     }
 }
 
-/// What one number of a group is made from.
+/// The input of an aggregate.
 #[derive(Debug)]
 enum CodedFold {
     Count,
-    /// A column, of this type; `None` where no row has a value.
+    /// A column and its type, which is `None` if all values are missing.
     Sum(usize, Option<ScalarType>),
 }
 
@@ -194,14 +193,14 @@ struct CodedGroups {
     plan: Arc<BoundTotals>,
     keys: Vec<KeyCodes>,
     folds: Vec<CodedFold>,
-    /// The group of each code of the first key, and one.
+    /// Maps each code of the first key to its group id plus one.
     by_first: Vec<u32>,
-    /// For each further key: the group so far and a code, to the group.
+    /// For each further key, maps (parent group, code) to a group.
     by_more: Vec<RowMap<(u32, u32), u32>>,
-    /// For each key: what a group is made from.
+    /// For each key, the (parent group, code) of every group.
     made_from: Vec<Vec<(u32, u32)>>,
     running: Vec<Running>,
-    /// For each picked row of a block its group.
+    /// The group of each selected row in the block.
     ids: Vec<u32>,
 }
 
@@ -333,7 +332,7 @@ impl CodedGroups {
         ranks.into_iter().map(|(_, group)| group).collect()
     }
 
-    /// The places in the dictionary of a key that some groups have, ascending; `None` for a key without one.
+    /// The sorted ordinals that `groups` have for a key; `None` if it has no dictionary.
     fn ordinals(&self, key: usize, groups: &[usize]) -> Option<(Arc<AttributeIndex>, Vec<u32>)> {
         let Some(KeyCodes::Ordinals(index)) = self.keys.get(key) else {
             return None;
@@ -347,7 +346,7 @@ impl CodedGroups {
         Some((Arc::clone(index), ordinals))
     }
 
-    /// The numbers of some groups, in order.
+    /// The aggregates of `groups`, in order.
     fn totals(&self, groups: &[usize], named: &[Option<Named>]) -> Result<Totals> {
         let mut totals = Totals::new(Arc::clone(&self.plan));
         let width = self.folds.len();

@@ -1,23 +1,23 @@
-//! Numbers of a group, while rows are added and parts of a scan are merged.
+//! Mergeable aggregate accumulators.
 
 use super::sketch::Sketch;
 use crate::query::exact::ExactSum;
 use crate::query::reply::Total;
 use crate::types::{ScalarType, Timestamp, order_bits};
 
-/// Number of a group while rows are being added.
+/// The state of one aggregate for one group.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Running {
     Count(u64),
     Integers(i128),
     Floats(ExactSum),
-    /// Exact sums, so that the order of rows is of no concern.
+    /// Exact sums, so the mean is independent of row order.
     Mean {
         integers: i128,
         floats: ExactSum,
         n_values: u64,
     },
-    /// A value by bits that sort as it does.
+    /// A minimum or maximum, as order-preserving bits.
     Extreme {
         kind: ScalarType,
         is_greatest: bool,
@@ -30,7 +30,7 @@ pub(super) enum Running {
 }
 
 impl Running {
-    /// Takes a value of a mean, an extreme or a percentile.
+    /// Adds a value to a mean, extreme or percentile.
     pub(super) fn take(&mut self, kind: ScalarType, bits: u64) {
         match self {
             Self::Mean {
@@ -95,7 +95,7 @@ impl Running {
             (Self::Percentile { values, .. }, Self::Percentile { values: more, .. }) => {
                 values.merge(more);
             }
-            // Both come from one plan, so they are of one kind.
+            // Both come from the same plan, so the variants match.
             _ => {}
         }
     }

@@ -1,22 +1,22 @@
-//! Percentiles of numbers that are not all kept: how many lie in each of many narrow ranges.
+//! Approximate percentiles from a log-linear histogram.
 //!
-//! A range spans 1/1024 of its numbers at most: whole numbers below 2,048 have one each. What is found depends on the
-//! numbers alone, not on their order or on how they were shared out among parts of a scan.
+//! A bucket's relative width is at most 1/1024, so integers below 2,048 get one each. Results depend only on the values, not on
+//! their order or on how the scan was partitioned.
 
 use std::collections::BTreeMap;
 
 use crate::types::order_bits;
 
-/// Bits of a number that tell its range: sign, exponent and ten of the fraction.
+/// Bits that select a bucket: sign, exponent and ten mantissa bits.
 const RANGE_BITS: u32 = 1 + 11 + 10;
 
-/// Numbers by their ranges.
+/// A sparse histogram.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct Sketch {
     ranges: BTreeMap<u32, Range>,
 }
 
-/// The numbers of a range.
+/// A histogram bucket.
 #[derive(Debug, Clone, Copy, PartialEq)]
 struct Range {
     n_values: u64,
@@ -53,11 +53,10 @@ impl Sketch {
         }
     }
 
-    /// The value that a share of all numbers, 0 to 1, does not pass; `None` where there are none. It is one of them where its
-    /// range has at most two.
+    /// The quantile `share`, 0 to 1; `None` if the sketch is empty. Exact if its bucket has at most two values.
     pub(super) fn percentile(&self, share: f64) -> Option<f64> {
         let n_values: u64 = self.ranges.values().map(|range| range.n_values).sum();
-        // Its place in order, from 1.
+        // The 1-based rank.
         let wanted = ((share * n_values as f64).ceil() as u64).clamp(1, n_values.max(1));
         let mut before = 0;
         for range in self.ranges.values() {

@@ -1,4 +1,4 @@
-//! Numbers from columns beside those from rows.
+//! Tests aggregation over index columns against aggregation over rows.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use crate::types::{
 
 const N_ROWS: usize = 5_000;
 
-/// A namespace with one attribute of each kind that groups and sums look at, and its indexes.
+/// A namespace with one attribute of each type that can be grouped or summed, and its indexes.
 struct Sample {
     schema: NamespaceSchema,
     batch: RecordBatch,

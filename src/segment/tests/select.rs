@@ -1,4 +1,4 @@
-//! Filters by the indexes of a stored segment.
+//! Filter evaluation on the indexes of a stored segment.
 
 use super::*;
 use crate::filter::pattern::Syntax;
@@ -20,7 +20,7 @@ const COMPARISONS: [Comparison; 5] = [
     Comparison::Gte,
 ];
 
-/// A filter of each kind that indexes answer.
+/// A filter of each kind that indexes support.
 fn filters() -> Vec<BoundFilter> {
     let (number, text) = (Target::Attribute(NUMBER), Target::Attribute(TEXT));
     let long = format!("{} ", 4_000).repeat(700);
@@ -90,7 +90,7 @@ async fn selection_of_a_filter_seen_before_reads_nothing() {
     let [a, b, ..] = &filters()[..] else {
         panic!("two filters at least");
     };
-    // No block stays.
+    // Cache no blocks.
     let scan = || Purpose::Scan(ScanShare::new(0));
     let first = reader.select(a, &scan()).await.expect("selects");
     let gets = setup.gets();
@@ -98,7 +98,7 @@ async fn selection_of_a_filter_seen_before_reads_nothing() {
     assert_eq!((setup.gets(), &again.rows), (gets, &first.rows));
     let other = reader.select(b, &scan()).await.expect("selects");
     assert!(setup.gets() > gets && other.rows != first.rows);
-    // Whoever keeps something by the mask of a filter finds it again until other rows live.
+    // The mask keeps its identity until the live rows change, so it can serve as a cache key.
     let live = Arc::new(RowMask::all(N_ROWS as usize));
     let among = first.among(&live);
     assert_eq!(*among, first.rows);
@@ -118,7 +118,7 @@ async fn flipped_byte_anywhere_in_an_index_is_an_error_or_changes_no_selection()
     let path = setup.segment.index.path.clone();
     let (mut told, mut same) = (0, 0);
     let footer = setup.reader().footer().await.expect("a footer");
-    // All over the file, and the ends of each section: most of it are long texts.
+    // Sample the whole file, plus each section's boundaries, as long texts make up most of it.
     let step = setup.segment.index.bytes as usize / 30;
     let over = (0..setup.segment.index.bytes).step_by(step);
     let sections = footer
