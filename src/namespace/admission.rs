@@ -1,4 +1,4 @@
-//! Who may query now: turns, shared out fairly between namespaces.
+//! Query admission control: permits are shared fairly between namespaces.
 
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -7,13 +7,13 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::runtime::{FairTurns, NoTurn, Turn, TurnLimits};
 use crate::types::NamespaceName;
 
-/// Queries that wait for each that runs, at most: later ones would wait in vain.
+/// Maximum queued queries per permit. Any more would time out anyway.
 const WAITING_PER_TURN: usize = 16;
 
-/// How long a refused caller should wait, milliseconds.
+/// Retry delay for a rejected query, in milliseconds.
 const RETRY_AFTER_MS: u64 = 1_000;
 
-/// The turns of queries.
+/// The limiter of concurrent queries.
 #[derive(Debug)]
 pub(super) struct Admission {
     turns: FairTurns,
@@ -25,7 +25,7 @@ impl Admission {
         let total = options.max_concurrent_queries;
         let limits = TurnLimits {
             total,
-            // A quarter stays for others, however long the queries of one namespace take.
+            // Reserve a quarter for other namespaces, however slow this one's queries are.
             per_key: total - total / 4,
             waiting: total.saturating_mul(WAITING_PER_TURN),
             wait_ms: options.query_queue_ms,
@@ -36,10 +36,9 @@ impl Admission {
         }
     }
 
-    /// A turn to run one request with queries. Cancel safe: none is taken.
+    /// Acquires a permit for one query request. Cancel safe: no permit is taken.
     ///
-    /// Errors, each with a time to wait: `QuotaExceeded` where the namespace has all turns that one may have,
-    /// `Unavailable` where the node has no other.
+    /// Errors, each with a retry delay: `QuotaExceeded` if the namespace is at its limit, `Unavailable` if the node is.
     pub(super) async fn turn(&self, name: &NamespaceName) -> Result<Turn> {
         let key = xxh3_64(name.as_str().as_bytes());
         let turn = self.turns.take(key).await;

@@ -1,21 +1,21 @@
-//! Work on what is known of a namespace while the store tells whether it is the newest.
+//! Speculative execution on a cached view while the store confirms that the view is current.
 //!
-//! Over a network the proof takes as long as reading does. Both at once take as long as the longer one, and what the work
-//! came to counts only if it was proven.
+//! Over a network the freshness proof takes as long as the read, so the two run concurrently. The result is used only if
+//! the proof holds.
 
 use futures::future::{Either, select};
 
 use crate::error::Result;
 
-/// Works while `proving` finds the newest state: gives that, and what the work came to if it `is_same` as the one worked on.
+/// Runs `work` while `proving` fetches the newest state. Returns that state, and the result of `work` if `is_same` accepts it.
 ///
-/// Errors: of `proving`. Cancel safe as far as both are.
+/// Errors: those of `proving`. Cancel safe if both futures are.
 pub(crate) async fn while_proving<P, T>(
     proving: impl Future<Output = Result<P>>,
     is_same: impl Fn(&P) -> bool,
     work: impl Future<Output = T>,
 ) -> Result<(P, Option<T>)> {
-    // On the heap: both are large, and select moves them.
+    // Boxed because both futures are large and `select` moves them.
     let (proving, work) = (Box::pin(proving), Box::pin(work));
     match select(proving, work).await {
         Either::Left((newest, work)) => {

@@ -1,7 +1,7 @@
-//! Claims: who flushes, merges or builds an index, and when such a worker counts as dead.
+//! Claims on flushes, merges and index builds, and their expiry.
 //!
-//! A claim only keeps two nodes from doing the same work. Taking back one of a worker that lives costs it
-//! its work, never data: its commit applies only while its claim stands.
+//! A claim only keeps two nodes from duplicating work. Revoking a live worker's claim wastes its work but never loses data:
+//! its commit applies only while the claim is active.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,28 +15,27 @@ use crate::lsm::entry::ClaimKind;
 use crate::lsm::{Applied, Entry, State, indexing};
 use crate::types::{WalSeq, limits};
 
-/// The longest that another worker's claim is respected, milliseconds of this node's clock.
+/// Maximum timeout of another worker's claim, in milliseconds on this node's clock.
 pub(super) const PATIENCE_MS_MAX: u64 = 60_000;
-/// How fast the slowest worker is believed to merge, bytes a millisecond: 2 MiB a second.
+/// Assumed merge rate of the slowest worker, in bytes per millisecond (2 MiB/s).
 const MERGED_BYTES_A_MS: u64 = 2 << 10;
-/// How often the patience with merges doubles at most, as merges are taken back.
+/// Maximum number of times that revocations double the merge timeout.
 const MERGE_DOUBLINGS_MAX: u32 = 4;
 
-/// What this node knows of the claims of others for one kind of work.
+/// Expiry tracking for the claims of one kind.
 #[derive(Debug, Default)]
 pub(super) struct Claims {
-    /// When each active one was first seen, monotonic milliseconds; `None` for this node's own that came to
-    /// nothing.
+    /// Time each active claim was first seen, in monotonic milliseconds. `None` for claims this node abandoned.
     seen: BTreeMap<WalSeq, Option<u64>>,
-    /// How far the work had come when claims of others were last taken back.
+    /// Progress at the last revocation.
     progress: u64,
-    /// How often they were taken back without progress since.
+    /// Consecutive revocations without progress.
     in_vain: u32,
 }
 
 impl Claims {
-    /// How long a claim is respected: longer each time that taking one back led to no progress, so that of
-    /// slow workers that take each other for dead one comes through.
+    /// Returns the claim timeout. It doubles with each revocation that brought no progress, so that slow workers do not
+    /// revoke each other's claims forever.
     fn patience_ms(&self, base_ms: u64, progress: u64) -> u64 {
         let doublings = if progress == self.progress {
             self.in_vain.min(16)
@@ -48,7 +47,7 @@ impl Claims {
             .min(PATIENCE_MS_MAX.max(base_ms))
     }
 
-    /// Notes that claims of others are taken back.
+    /// Records a revocation of other nodes' claims.
     fn note_taken_back(&mut self, progress: u64) {
         if self.progress != progress {
             (self.progress, self.in_vain) = (progress, 0);
@@ -57,28 +56,28 @@ impl Claims {
     }
 }
 
-/// How far the work that a claim is for has come: any number that changes when it comes further.
+/// Returns a number that changes whenever work of this kind makes progress.
 fn progress(kind: ClaimKind, state: &State) -> u64 {
     match kind {
         ClaimKind::Flush | ClaimKind::Write => state.flushed_seq.0,
         ClaimKind::IndexBuild => indexing::lacking(state).count() as u64,
-        // Nothing tells: flushes change all that merges change.
+        // No usable signal: flushes change everything that merges do.
         ClaimKind::Compact => 0,
     }
 }
 
-/// What stands in the way of a claim.
+/// The outcome of trying to acquire a claim.
 pub(super) enum Claimed {
-    /// The claim is ours; the view is the state it made.
+    /// The claim was acquired, with the resulting view.
     Ours(WalSeq, Arc<View>),
-    /// There is nothing to do; flushes have come to here.
+    /// There is nothing to do. Holds the flushed seq.
     Nothing(WalSeq),
-    /// Another worker's claim is active and may be alive.
+    /// Another worker holds an unexpired claim.
     Busy,
 }
 
 impl Namespace {
-    /// Appends a claim, where the work is not done and nobody else is at it.
+    /// Appends a claim unless the work is done or already claimed.
     pub(super) async fn claim(
         self: &Arc<Self>,
         kind: ClaimKind,
@@ -95,7 +94,7 @@ impl Namespace {
             }
             match dead {
                 None => {
-                    // The other's commit is only seen by reading on.
+                    // Catch up to see the other worker's commit.
                     self.catch_up(&mut slot).await?;
                     return Ok(Claimed::Busy);
                 }
@@ -123,7 +122,7 @@ impl Namespace {
         )))
     }
 
-    /// Whether somebody else who may be alive has claimed this work; what that has come to meanwhile is read.
+    /// Whether another worker holds an unexpired claim on this work. If so, catches up with the log.
     pub(super) async fn is_claimed(self: &Arc<Self>, kind: ClaimKind) -> Result<bool> {
         let mut slot = self.log.lock().await;
         let log = self.take_live_log(&mut slot).await?;
@@ -143,14 +142,14 @@ impl Namespace {
         }
     }
 
-    /// Claims of workers that are taken for dead, to be aborted; `None` while one may be alive.
+    /// Returns the expired claims to abort, or `None` while any claim is unexpired.
     fn dead_claims(&self, kind: ClaimKind, log: &Log) -> Option<Vec<WalSeq>> {
         let active = self.unless_alive(kind, log)?;
         self.note_taken_back(kind, &log.state);
         Some(active)
     }
 
-    /// Claims to merge whose workers are taken for dead. A merge is respected for longer the more it takes.
+    /// Returns the expired merge claims. The timeout grows with the size of the inputs.
     pub(super) fn dead_merges(&self, state: &State) -> Vec<WalSeq> {
         let now = self.shared.clock.monotonic_ms();
         let mut claims = self.compactor.claims.lock();
@@ -177,7 +176,7 @@ impl Namespace {
         dead
     }
 
-    /// Notes that claims of others are taken back.
+    /// Records a revocation of other nodes' claims.
     pub(super) fn note_taken_back(&self, kind: ClaimKind, state: &State) {
         let mut claims = self.claims_of(kind).lock();
         if claims.seen.values().any(Option::is_some) {
@@ -185,7 +184,7 @@ impl Namespace {
         }
     }
 
-    /// The active claims; `None` while a worker behind one may be alive.
+    /// Returns the active claims, or `None` while any of them is unexpired.
     fn unless_alive(&self, kind: ClaimKind, log: &Log) -> Option<Vec<WalSeq>> {
         let now = self.shared.clock.monotonic_ms();
         let active: Vec<WalSeq> = log
@@ -210,7 +209,7 @@ impl Namespace {
         (!is_alive).then_some(active)
     }
 
-    /// Gives a claim up, as far as the store lets us; whoever does that work next does it otherwise.
+    /// Aborts a claim, best effort. On failure the next worker aborts it.
     pub(super) async fn abort(self: &Arc<Self>, kind: ClaimKind, claim: WalSeq) {
         self.claims_of(kind).lock().seen.insert(claim, None);
         let mut slot = self.log.lock().await;

@@ -1,4 +1,4 @@
-//! Cleaning the log: what segments and the manifests that stay stand for need not be replayed again.
+//! Log truncation: slots covered by segments and retained manifests never need replaying.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,27 +16,27 @@ use crate::runtime::{FailPoint, failpoint};
 use crate::store::{GetOutcome, Listed, StoreKind};
 use crate::types::{NamespaceId, SlotName, WalSeq};
 
-/// How long slots stay after the truncation that gave them up, on stores that are reached over HTTP: by
-/// the store's own clock, longer than any node trusts its proof. Milliseconds.
+/// Grace period between truncating and deleting slots on HTTP stores, in milliseconds on the store's clock. Longer than any
+/// node trusts a freshness proof.
 const LOG_GRACE_MS: i64 = 60 * 60 * 1_000;
-/// The same on Azure, where a request stays valid as long as its token: up to 28 hours.
+/// The grace period on Azure, where a request stays valid as long as its token: up to 28 hours.
 const AZURE_LOG_GRACE_MS: i64 = 30 * LOG_GRACE_MS;
-/// Most marks within one grace: floors that are closer together wait as one.
+/// Maximum floor markers per grace period. Floors raised in quicker succession share a marker.
 const FLOOR_MARKS: i64 = 60;
-/// Manifests that are given up together where no block is: an entry for each would cost the log more than they take.
+/// Manifests released per truncation if no block is. An entry for each would cost more than it saves.
 const MANIFESTS_AT_ONCE: usize = 8;
 
 impl Namespace {
-    /// Truncates the log as far as the manifests that stay allow, and deletes what may go. A failure is only
-    /// told: the next flush goes on.
+    /// Truncates the log as far as retained manifests allow and deletes obsolete objects. Failures are only logged: the
+    /// next flush retries.
     pub(super) async fn clean_log(self: &Arc<Self>) {
         if let Err(error) = self.truncate_log(MANIFESTS_AT_ONCE).await {
             tracing::warn!(namespace = %self.name, error = %error.chain(), "log was not cleaned");
         }
     }
 
-    /// Deletes what the grace, the history or a death kept when the namespace was last flushed; a namespace that is left
-    /// alone is flushed no more. One request at most where there is nothing to do.
+    /// Deletes objects that the last flush left because of the grace period, history retention or a crash, since an idle
+    /// namespace never flushes again. Costs at most one request if there is nothing to do.
     pub(super) async fn clean_rest(self: &Arc<Self>, state: &State) -> Result<()> {
         let bucket = &*self.shared.bucket;
         let keep_blocks = self.shared.options.keep_blocks;
@@ -60,7 +60,7 @@ impl Namespace {
         }
     }
 
-    /// As `clean_log`. Manifests are given up so many at once, at least: each time costs the log a slot.
+    /// Like `clean_log`. Releases at least `at_once` manifests at a time, since each truncation costs a slot.
     pub(super) async fn truncate_log(self: &Arc<Self>, at_once: usize) -> Result<()> {
         let listed = self.manifests().await?;
         let mut protected = Vec::with_capacity(MANIFESTS_KEPT + 1);
@@ -75,7 +75,7 @@ impl Namespace {
         };
         let (newest, second) = (newest.seq, second.seq);
         let mut retained = self.retained(&listed).await?;
-        // Those between need nothing of the log that the oldest does not need.
+        // The manifests in between need no more of the log than the oldest does.
         while let Some(oldest) = retained.last().filter(|oldest| **oldest < second) {
             if let Some(oldest) = self.readable(*oldest).await? {
                 protected.push(oldest);
@@ -101,7 +101,7 @@ impl Namespace {
         }
     }
 
-    /// Appends a truncation where blocks may go, or enough manifests; gives the first block that stays.
+    /// Appends a truncation if blocks or enough manifests can be released. Returns the first retained block.
     async fn truncate(
         self: &Arc<Self>,
         protected: &[State],
@@ -128,17 +128,17 @@ impl Namespace {
         }
     }
 
-    /// The highest floor that has stood for the grace; 0 where none has. `floor` is the present one.
+    /// Returns the highest floor older than the grace period, or 0. `floor` is the current floor.
     ///
-    /// Since when a floor has stood is said by its mark, which is named by the store's clock: no node has to
-    /// stay, or to keep the namespace open, for as long as the grace. A floor that rises must not make the ones
-    /// below it wait again, or a busy log would never shrink: each has a mark.
+    /// A floor's age comes from its marker, whose key holds the store's time, so no node has to keep running or keep the
+    /// namespace open meanwhile. Each floor has its own marker: if a new floor restarted the wait, a busy log would never
+    /// shrink.
     async fn floor_past_grace(&self, floor: u64) -> Result<u64> {
         let bucket = &*self.shared.bucket;
         if bucket.kind() != StoreKind::Http || floor == 0 {
             return Ok(floor);
         }
-        // After the floor was decided: no mark is older than its floor.
+        // Read the clock after the floor was decided, so that no marker predates its floor.
         let Some(now) = self.store_time().await? else {
             return Ok(0);
         };
@@ -153,7 +153,7 @@ impl Namespace {
         if newest
             .is_none_or(|(newest, age_ms, _)| *newest < floor && *age_ms >= grace_ms / FLOOR_MARKS)
         {
-            // One that comes to nothing is made after the next flush.
+            // If the marker is not created, the next flush retries.
             let key = path::floor(self.id(), floor, now);
             bucket.create(&key, Bytes::new()).await?;
         }
@@ -169,7 +169,7 @@ impl Namespace {
 }
 
 impl Shared {
-    /// The grace of truncated slots on a store over HTTP.
+    /// The grace period of truncated slots on an HTTP store.
     pub(super) fn log_grace_ms(&self) -> i64 {
         if self.bucket.url().starts_with("az://") {
             AZURE_LOG_GRACE_MS
@@ -178,8 +178,8 @@ impl Shared {
         }
     }
 
-    /// Deletes blocks in ascending order; in a block the head first, confirmed gone before the rest: a head
-    /// that still stands proves that no later slot has been deleted. Gives how many slots were deleted.
+    /// Deletes blocks in ascending order and returns the number of slots deleted. Each head is confirmed gone before the
+    /// rest of its block, so an existing head proves that no later slot has been deleted.
     pub(super) async fn delete_blocks_below(&self, id: NamespaceId, floor: u64) -> Result<u64> {
         let bucket = &*self.bucket;
         let prefix = path::wal_prefix(id);

@@ -1,5 +1,4 @@
-//! Clusters of vectors that new index files take over from live segments: rows around the same centroids make a better index once
-//! all are joined in memory.
+//! Reuse of live segments' centroids in new index files. Segments that share centroids form a better joined index.
 
 use std::cmp::Reverse;
 
@@ -9,13 +8,13 @@ use crate::format::segment::{SharedClusters, is_indexed};
 use crate::types::AttributeType;
 use crate::vector::ivf::build::is_alike;
 
-/// Segments whose clusters are looked at, the largest first.
+/// Number of candidate segments, largest first.
 const SEGMENTS_TRIED: usize = 4;
 
 impl Namespace {
-    /// Finds clusters that suit a new index of so many rows: those of the largest segment that has such.
+    /// Finds clusters for a new index of `rows` rows, from the largest segment with suitable ones.
     ///
-    /// An index file that cannot be read is passed over: the new one has centroids of its own then.
+    /// Unreadable index files are skipped. Without a match, the new index trains its own centroids.
     pub(super) async fn clusters_to_share(&self, view: &View, rows: u64) -> SharedClusters {
         let mut shared = SharedClusters::new();
         let (Some(metric), Ok(vectors)) = (view.schema.metric, u32::try_from(rows)) else {

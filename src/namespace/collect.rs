@@ -1,11 +1,10 @@
-//! Collecting garbage: files of segments and bitmaps that no state refers to any more are deleted.
+//! Garbage collection of segment files and bitmaps that no state references.
 //!
-//! No clock says what is garbage. An object under a claim's number that a state does not refer to, though the claim had
-//! ended by then, is referred to by no later state: only a commit adds references, to its own claim's objects and to what
-//! lives already. So what the newest state has done with stays only for states of the past, which manifests tell:
-//! whatever a manifest that is there names stays. A manifest may still be on its way, of a state long past, from a node
-//! that has slept: so one of the newest state is there before anything is deleted, and the late one is no newest any
-//! more. Collecting again, elsewhere or at the same time, does no harm.
+//! Liveness does not depend on clocks. If a state does not reference an object whose claim has ended, no later state does:
+//! only commits add references, and only to their own claim's objects or to live ones. Such an object matters only to
+//! historical states, so it is kept while any manifest references it. A stalled node may still write a manifest of an old
+//! state, so the newest state's manifest is written before anything is deleted, which keeps the late one from being the
+//! newest. Passes are idempotent and may run concurrently on any node.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,16 +25,16 @@ use crate::manifest::{self, Written};
 use crate::runtime::{FailPoint, failpoint};
 use crate::types::{ObjectRef, Timestamp, WalSeq};
 
-/// Keys asked for in one listing request.
+/// Keys per list request.
 const KEYS_A_REQUEST: usize = 1_000;
-/// Most objects that one pass deletes: bounds its memory. The next pass goes on.
+/// Maximum objects deleted per pass, to bound memory. The next pass continues.
 const OBJECTS_A_PASS_MAX: usize = 10_000;
-/// Manifests read, and objects deleted, at once.
+/// Concurrent manifest reads or object deletes.
 const REQUESTS_AT_ONCE: usize = 8;
-/// Between two passes at least, milliseconds, where the first left something.
+/// Minimum delay after a pass that left garbage, in milliseconds.
 const AGAIN_MS_MIN: u64 = 10_000;
 
-/// What this node does about the garbage of a namespace.
+/// This node's garbage collection state for a namespace.
 #[derive(Debug, Default)]
 pub(crate) struct Collector {
     chore: Chore,
@@ -43,30 +42,30 @@ pub(crate) struct Collector {
     asked: AtomicBool,
 }
 
-/// What a pass came to.
+/// The result of a garbage collection pass.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Collected {
-    /// Objects deleted, or that would be.
+    /// Objects deleted, or deletable in a dry run.
     pub objects: u64,
-    /// Their bytes.
+    /// Total size of those objects.
     pub bytes: u64,
-    /// Objects that only states of the past refer to, or claims that have not come to an end.
+    /// Objects kept for historical states or active claims.
     pub kept: u64,
-    /// The keys of the objects deleted, or that would be.
+    /// Keys of the objects counted in `objects`.
     pub keys: Vec<String>,
 }
 
 /// Objects that a state does not refer to.
 #[derive(Debug, Default)]
 struct Unreferenced {
-    /// Those of claims that have ended, with their bytes.
+    /// Objects of ended claims, with their sizes.
     orphans: BTreeMap<String, u64>,
-    /// The active claims of others, with when the newest object of each was written, and how many there are.
+    /// Newest write time and object count of each active claim.
     pending: BTreeMap<WalSeq, (Timestamp, u64)>,
 }
 
 impl Namespace {
-    /// Has garbage collected in a while: something was replaced just now.
+    /// Schedules a delayed pass after objects were replaced.
     pub(super) fn consider_collection(self: &Arc<Self>) {
         let gc = &self.shared.options.gc;
         if !gc.enabled || self.shared.shutdown.is_triggered() {
@@ -81,7 +80,7 @@ impl Namespace {
         }
     }
 
-    /// Has garbage collected now, or once a pass that failed has been left alone for long enough.
+    /// Starts a pass as soon as the backoff allows.
     pub(super) fn collect_soon(self: &Arc<Self>) {
         if self.shared.options.gc.enabled && !self.shared.shutdown.is_triggered() {
             self.take_up(
@@ -91,7 +90,7 @@ impl Namespace {
         }
     }
 
-    /// Makes one pass, after other namespaces of this node; `true` where another is to follow.
+    /// Runs one pass under the node-wide permit. Returns `true` if another should follow.
     async fn collect_in_turn(self: &Arc<Self>) -> bool {
         self.collector.asked.store(false, Ordering::Release);
         let shutdown = &self.shared.shutdown;
@@ -126,11 +125,11 @@ impl Namespace {
             .end_step(more && !shutdown.is_triggered())
     }
 
-    /// Deletes what nothing refers to, or with `dry_run` only tells of it.
+    /// Deletes unreferenced objects, or only reports them with `dry_run`.
     ///
-    /// Claims whose files have been waiting for longer than the grace are given up for their workers: their files go in
-    /// the next pass. Errors: `NotFound`; `Unavailable`; `Corrupted` naming a manifest that cannot be read: what it
-    /// needs is not known then. Cancel safe: nothing that is needed is deleted in any case.
+    /// Claims idle for longer than the grace period are aborted, and the next pass deletes their files. Errors: `NotFound`;
+    /// `Unavailable`; `Corrupted` naming an unreadable manifest, whose references are unknown. Cancel safe: live objects
+    /// are never deleted.
     pub(crate) async fn collect(self: &Arc<Self>, dry_run: bool) -> Result<Collected> {
         let state = Arc::clone(&self.current_view().await?.state);
         if state.life != Life::Live {
@@ -176,7 +175,7 @@ impl Namespace {
         Ok(collected)
     }
 
-    /// Lists what is there besides what a state refers to, which must have been the newest when this is called.
+    /// Lists the objects that `state` does not reference. `state` must be the newest at the time of the call.
     async fn unreferenced(&self, state: &State) -> Result<Unreferenced> {
         let mut references = References::default();
         references.add_state("the newest state", state)?;
@@ -214,7 +213,7 @@ impl Namespace {
         Ok(found)
     }
 
-    /// Gives up claims under which nothing has been written for as long as the grace.
+    /// Aborts claims with no upload within the grace period.
     async fn give_up_claims(
         self: &Arc<Self>,
         state: &State,
@@ -235,8 +234,8 @@ impl Namespace {
         Ok(())
     }
 
-    /// Sees to it that none of the newest two manifests names an orphan, unless the history needs them: where a namespace
-    /// is left alone, no others would come. Then lets go of manifests that are not needed.
+    /// Writes manifests until the newest two reference no orphan, unless history retention needs them: an idle namespace
+    /// would never replace them. Then releases obsolete manifests.
     async fn renew_manifests(self: &Arc<Self>, orphans: &BTreeMap<String, u64>) -> Result<()> {
         for _ in 0..MANIFESTS_KEPT {
             let listed = self.manifests().await?;
@@ -247,7 +246,7 @@ impl Namespace {
             }
             let mut is_named = false;
             for (seq, _) in listed.iter().take(MANIFESTS_KEPT) {
-                // One that is damaged may name anything, and another is wanted in its place.
+                // A corrupt manifest may reference anything, so replace it.
                 let state = self.readable(*seq).await?;
                 is_named |= state.is_none_or(|state| names_any(&state, orphans));
             }
@@ -259,7 +258,7 @@ impl Namespace {
         self.truncate_log(1).await
     }
 
-    /// Writes a manifest of the newest state, which an entry of its own makes newer than all that have one.
+    /// Appends an entry to advance the seq past all existing manifests, then writes a new manifest.
     async fn put_another_manifest(
         self: &Arc<Self>,
         mut listed: Vec<(WalSeq, Timestamp)>,
@@ -270,7 +269,7 @@ impl Namespace {
             let log = self.take_live_log(&mut slot).await?;
             let next = log.state.seq.next();
             *slot = Some(log);
-            // As it will be once this manifest is there.
+            // Include the manifest about to be written.
             listed.insert(0, (next, now));
             let mut retained = truncate::retained(&listed, now, self.shared.options.history_ms);
             retained.retain(|seq| *seq != next);
@@ -285,7 +284,7 @@ impl Namespace {
         Ok(())
     }
 
-    /// Sees to it that there is a manifest of this state or of a later one.
+    /// Ensures that a manifest of this state or a later one exists.
     async fn ensure_manifest(&self, state: &State) -> Result<()> {
         let newest = self.manifests().await?.first().map(|(seq, _)| *seq);
         if newest >= Some(state.seq) {
@@ -305,13 +304,13 @@ impl Namespace {
         }
     }
 
-    /// The manifests that `renew_manifests` would leave of those there are.
+    /// Returns the existing manifests that `renew_manifests` would keep.
     async fn manifests_kept(&self, state: &State) -> Result<Vec<(WalSeq, Timestamp)>> {
         let mut listed = self.manifests().await?;
         let now = self.store_time_or_own().await?;
         let history_ms = self.shared.options.history_ms;
         let n_young = truncate::n_young(&listed, now, history_ms);
-        // Those that would be new stand in front.
+        // The manifests it would write come first.
         let n_new = match (n_young, history_ms) {
             (0, 0) => MANIFESTS_KEPT,
             (0, _) => 1,
@@ -327,7 +326,7 @@ impl Namespace {
         Ok(listed)
     }
 
-    /// Takes out what a manifest names.
+    /// Removes from `orphans` every object that a listed manifest references.
     async fn leave_named(
         &self,
         listed: Vec<(WalSeq, Timestamp)>,
@@ -338,7 +337,7 @@ impl Namespace {
             .map(|(seq, _)| manifest::load_at(bucket, id, seq))
             .buffered(REQUESTS_AT_ONCE);
         while let Some(state) = states.next().await {
-            // One that is gone by now was given up.
+            // A manifest deleted since the listing was released.
             for object in state?.iter().flat_map(State::objects) {
                 orphans.remove(&object.path);
             }

@@ -1,8 +1,8 @@
-//! Which rows of segments are gone for a view: committed deletions, and ids that the tail has touched since.
+//! Deleted segment rows of a view: committed deletions plus ids that the tail has touched since.
 //!
-//! Rows of a segment never change; an id that an entry after the last flush deleted or wrote again leaves a
-//! dead row behind, wherever it lies. Those are looked up once, before the first query or flush that needs
-//! them, and kept with the sequence that killed them, so that every view sees its own.
+//! Segments are immutable, so deleting or overwriting an id after the last flush leaves a dead row in one. These rows are
+//! looked up once, by the first query or flush that needs them, and cached with the deleting seq, so that each view sees
+//! only its own deletions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,31 +23,31 @@ use crate::types::{DocId, WalSeq};
 /// Ids looked up at once: bounds memory.
 const IDS_AT_ONCE: usize = 65_536;
 
-/// A row that died after the last flush, and when.
+/// A row deleted after the last flush, and the seq that deleted it.
 type Death = (u32, WalSeq);
 
-/// What is known of deaths, for the newest flush seen.
+/// Cached deletions as of the newest flush seen.
 #[derive(Debug, Default)]
 pub(crate) struct Deaths(Mutex<Known>);
 
 #[derive(Debug, Default)]
 struct Known {
-    /// The flush that the pending deaths are since.
+    /// The flushed seq that pending deletions are relative to.
     flushed: WalSeq,
-    /// Entries up to here are resolved in each segment. A merge brings segments without a flush: in them all
-    /// entries since that flush are still to be looked up.
+    /// The seq up to which each segment is resolved. A merge adds segments without a flush, and all entries since `flushed`
+    /// must still be looked up in those.
     resolved: BTreeMap<SegmentId, WalSeq>,
     pending: BTreeMap<SegmentId, Vec<Death>>,
     committed: BTreeMap<SegmentId, (u32, Arc<RoaringBitmap>)>,
 }
 
-/// A segment that a flush must say something about: rows of it died.
+/// A segment with new deletions that a flush must commit.
 #[derive(Debug, Clone)]
 pub(super) struct Changed {
     pub(super) segment: SegmentId,
-    /// The generation its committed deletions have.
+    /// The generation of its committed deletions.
     pub(super) base: u32,
-    /// All rows gone, committed and pending.
+    /// All deleted rows, committed and pending.
     pub(super) rows: RoaringBitmap,
 }
 
@@ -61,35 +61,35 @@ impl Namespace {
         live.await.cloned()
     }
 
-    /// As `live_rows`, where some segments are left out: none of their rows is seen, and they are not read.
+    /// Like `live_rows`, but segments in `left_out` are not read and have no visible rows.
     ///
-    /// No row of another segment comes back to life by it: what a segment lost is in bitmaps of its own, and
-    /// what the tail touched is looked up in each by itself.
+    /// This resurrects no rows elsewhere: each segment has its own bitmap, and the tail's ids are looked up in each
+    /// independently.
     pub(super) async fn live_rows_without(
         &self,
         view: &View,
         left_out: &BTreeSet<SegmentId>,
     ) -> Result<Arc<[Arc<RowMask>]>> {
-        // Worked out for this query alone: what is kept must know every segment.
+        // Computed for this query only: the cache must cover every segment.
         let mut own = self.deaths.0.lock().await.since(view.state.flushed_seq);
         self.resolve(&mut own, view, left_out).await?;
         own.masks(view, left_out)
     }
 
-    /// The rows of segments that a view sees, and about their logical bytes.
+    /// Returns the number of visible segment rows and their approximate logical bytes.
     pub(crate) async fn live_totals(&self, view: &View) -> Result<(u64, u64)> {
         let live = self.live_rows(view).await?;
         let totals = view.state.segments.iter().zip(live.iter());
         Ok(totals.fold((0, 0), |(rows, bytes), (segment, mask)| {
             let seen = mask.count() as u64;
-            // Rows are not weighed one by one: the dead ones weigh as much as the others.
+            // Assume that dead rows are of average size.
             let weight = u128::from(segment.logical_bytes) * u128::from(seen)
                 / u128::from(segment.rows.max(1));
             (rows + seen, bytes + weight as u64)
         }))
     }
 
-    /// The segments of a view that lost rows by entries after the last flush and up to `up_to`, itself no later than the view.
+    /// Returns the segments with rows deleted between the last flush and `up_to`, which must not exceed the view's seq.
     pub(super) async fn changed_segments(
         &self,
         view: &View,
@@ -102,7 +102,7 @@ impl Namespace {
                     return None;
                 }
                 let rows = known.gone(segment, up_to);
-                // An id may have been touched whose row was gone before.
+                // A touched id's row may have been deleted already.
                 (rows.len() > segment.deletions.rows).then(|| Changed {
                     segment: segment.id,
                     base: segment.deletions.generation,
@@ -114,7 +114,7 @@ impl Namespace {
         self.with_deaths(view, changed).await
     }
 
-    /// Looks at everything that killed rows of a view's segments, resolved up to the view.
+    /// Resolves deletions up to the view's seq and passes them to `look`.
     async fn with_deaths<T>(
         &self,
         view: &View,
@@ -122,13 +122,13 @@ impl Namespace {
     ) -> Result<T> {
         let mut kept = self.deaths.0.lock().await;
         if kept.flushed > view.state.flushed_seq {
-            // An older view that is still being read: worked out for it alone.
+            // An older view is still being read: resolve it without caching.
             let mut own = kept.since(view.state.flushed_seq);
             drop(kept);
             self.resolve(&mut own, view, &BTreeSet::new()).await?;
             return look(&own);
         }
-        // Taken out: what fails or is dropped half way is worked out again, not half believed.
+        // Take the cache, so that a failure or cancellation leaves no partial result in it.
         let mut known = std::mem::take(&mut *kept);
         if known.flushed < view.state.flushed_seq {
             known = known.since(view.state.flushed_seq);
@@ -151,7 +151,7 @@ impl Namespace {
             loaded.map_err(|error| of_segment(error, segment))?;
         }
         known.forget_all_but(&view.state.segments);
-        // Segments by how far they are resolved: nearly always all alike.
+        // Group segments by resolved seq. There is nearly always one group.
         let mut behind: BTreeMap<WalSeq, Vec<&SegmentReader>> = BTreeMap::new();
         for reader in view.segments.iter() {
             let id = reader.segment().id;
@@ -162,7 +162,7 @@ impl Namespace {
         }
         for (resolved, segments) in behind {
             let touched = view.tail.touched.between(resolved, view.seq);
-            // The first entry that touched an id killed its row.
+            // The first entry that touched an id deleted its row.
             let mut first: BTreeMap<DocId, WalSeq> = BTreeMap::new();
             for (seq, ids) in &touched {
                 for id in rows::ids_of(ids) {
@@ -215,7 +215,7 @@ impl Namespace {
 }
 
 impl Known {
-    /// What stays true for another flush: the bitmaps of segments, but no pending death.
+    /// Returns a copy for another flushed seq, with the committed bitmaps but no pending deletions.
     fn since(&self, flushed: WalSeq) -> Self {
         Self {
             flushed,
@@ -232,7 +232,7 @@ impl Known {
         self.resolved.retain(|id, _| alive(id));
     }
 
-    /// Looks up ids in segments and notes the rows they had there.
+    /// Looks up ids in segments and records their rows as deleted.
     async fn bury(
         &mut self,
         first: BTreeMap<DocId, WalSeq>,
@@ -250,13 +250,13 @@ impl Known {
                 .into_iter()
                 .zip(&seqs)
                 .filter_map(|(row, seq)| Some((row?, *seq)));
-            // A row that is there already died earlier: the earlier sequence is what `gone` looks at.
+            // Duplicates are harmless: in `gone` the earlier seq wins.
             self.pending.entry(segment.id).or_default().extend(found);
         }
         Ok(())
     }
 
-    /// The rows of each segment that a view sees; none of those left out.
+    /// Returns the visible rows of each segment. Masks of `left_out` segments are empty.
     fn masks(&self, view: &View, left_out: &BTreeSet<SegmentId>) -> Result<Arc<[Arc<RowMask>]>> {
         let masks = view.state.segments.iter().map(|segment| {
             let rows = rows_of(segment)?;
@@ -286,7 +286,7 @@ impl Known {
     }
 }
 
-/// The rows of a segment, to index memory with.
+/// Returns a segment's row count as a `usize`.
 fn rows_of(segment: &Segment) -> Result<usize> {
     usize::try_from(segment.rows)
         .ok()

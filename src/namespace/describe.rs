@@ -1,4 +1,4 @@
-//! What the engine tells about a namespace and about itself: plain values for the edges.
+//! Plain data types that describe a namespace or the engine to API layers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use crate::types::{NamespaceName, NamespaceSchema, Timestamp, WalSeq};
 /// A namespace's metadata at one state.
 #[derive(Debug, Clone)]
 pub struct Description {
-    /// Its schema.
+    /// The schema.
     pub schema: Arc<NamespaceSchema>,
     /// Live documents.
     pub rows: u64,
@@ -18,80 +18,80 @@ pub struct Description {
     pub bytes: u64,
     /// Documents not yet in an indexed segment.
     pub unindexed_rows: u64,
-    /// Their logical bytes.
+    /// Logical bytes of the unindexed documents.
     pub unindexed_bytes: u64,
-    /// When it was created.
+    /// Creation time.
     pub created_at: Timestamp,
-    /// When the newest entry was written, by its writer's clock.
+    /// Time of the newest entry, by its writer's clock.
     pub last_write_at: Timestamp,
-    /// Its settings.
+    /// The namespace settings.
     pub settings: Settings,
     /// The newest sequence.
     pub seq: WalSeq,
 }
 
-/// What a namespace is made of at one state.
+/// Storage statistics of a namespace at one state.
 #[derive(Debug, Clone)]
 pub struct Stats {
-    /// The state.
+    /// The seq of the state.
     pub seq: WalSeq,
-    /// Where flushes have come to.
+    /// The last flushed seq.
     pub flushed_seq: WalSeq,
     /// Dimensions of each vector attribute.
     pub dimensions: BTreeMap<String, u32>,
-    /// Its segments.
+    /// Segment totals.
     pub segments: SegmentStats,
-    /// Live rows in no segment.
+    /// Live unflushed rows.
     pub tail_rows: u64,
-    /// Their logical bytes.
+    /// Logical bytes of those rows.
     pub tail_bytes: u64,
-    /// Memory that the tail takes on this node.
+    /// Memory used by the tail on this node.
     pub tail_memory_bytes: u64,
-    /// Blocks of the log from that of the first row in no segment on, and their bytes.
+    /// Count and bytes of the log blocks from the first unflushed row on.
     pub wal_blocks: (u64, u64),
-    /// The first block that stays.
+    /// The first retained block.
     pub floor: u64,
-    /// Active claims, and what each is for.
+    /// Active claims and their kinds.
     pub claims: Vec<(WalSeq, &'static str)>,
-    /// Logical bytes that wait to be merged.
+    /// Logical bytes waiting to be merged.
     pub debt_bytes: u64,
-    /// When segments are merged, by this server's settings and the namespace's.
+    /// Effective compaction settings: the server's with the namespace's overrides.
     pub compaction: Compaction,
 }
 
-/// What segments hold together.
+/// Totals over all segments.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SegmentStats {
-    /// How many.
+    /// Number of segments.
     pub count: u64,
-    /// Rows that live.
+    /// Live rows.
     pub rows: u64,
-    /// Rows that are gone.
+    /// Deleted rows.
     pub deleted_rows: u64,
-    /// Bytes of their documents' files.
+    /// Size of the document files.
     pub document_bytes: u64,
-    /// Bytes of their index files.
+    /// Size of the index files.
     pub index_bytes: u64,
-    /// About how many bytes of both this node has in memory, codes of vectors not counted.
+    /// Approximate bytes of both in this node's memory cache, excluding vector codes.
     pub cached_bytes: u64,
     /// Logical bytes of all rows.
     pub logical_bytes: u64,
-    /// Those of each level.
+    /// Totals by level.
     pub levels: BTreeMap<u32, LevelStats>,
 }
 
-/// The segments of one level: 0 up to 64 KiB, one more each time that one is `fan_in` times as large.
+/// Totals of one level. Level 0 holds segments up to 64 KiB, and each further level is `fan_in` times larger.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct LevelStats {
-    /// How many.
+    /// Number of segments.
     pub segments: u64,
-    /// Rows that committed deletions leave.
+    /// Rows remaining after committed deletions.
     pub rows: u64,
-    /// About their logical bytes.
+    /// Approximate logical bytes of those rows.
     pub logical_bytes: u64,
 }
 
-/// One page of namespace names.
+/// A page of namespace names.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct NamespacePage {
     /// Names in order.
@@ -100,20 +100,20 @@ pub struct NamespacePage {
     pub next_after: Option<NamespaceName>,
 }
 
-/// What `/health` shows.
+/// The report served by `/health`.
 #[derive(Debug, Clone, Default)]
 pub struct Health {
-    /// Whether the store answered a read just now.
+    /// Whether a test read from the store succeeded.
     pub store_ok: bool,
-    /// What it said when it did not.
+    /// The error of a failed test read.
     pub store_error: Option<String>,
-    /// What the newest write met, if that was a failure and a probe meets one too.
+    /// The error of the latest write, if a probe write fails too.
     pub store_write_error: Option<String>,
     /// The store's URL, without secrets.
     pub store_url: String,
     /// Open namespaces.
     pub namespaces_open: u64,
-    /// Rows and bytes in tails.
+    /// Rows in tails.
     pub tail_rows: u64,
     /// Bytes in tails.
     pub tail_bytes: u64,
@@ -121,10 +121,10 @@ pub struct Health {
     pub anchor_failures: u64,
     /// Commits whose outcome stayed unknown.
     pub unknown_outcomes: u64,
-    /// Manifests found with other bytes than their state has.
+    /// Manifests whose stored bytes differ from their state.
     pub divergence_alarms: u64,
-    /// Objects that this node found damaged or lost since it started, 1,024 at most.
+    /// Objects this node found corrupt or missing since startup, at most 1,024.
     pub quarantined_objects: u64,
-    /// Namespaces that this server could not read when it was last asked for them, each with the object in the way.
+    /// Namespaces whose last read on this server failed, each with the offending object.
     pub unreadable_namespaces: Vec<(NamespaceName, String)>,
 }

@@ -1,7 +1,7 @@
-//! What others must learn of the tails here, and seeing to a namespace that was found due.
+//! Tracking of unflushed rows, and flushing of namespaces that are due.
 //!
-//! An engine notes the namespaces that its own commits leave rows in the log of; whoever looks for work
-//! (`src/background/`) takes the notes, tells the bucket, and comes back with namespaces to see to.
+//! The engine records the namespaces in which its commits leave unflushed rows. The finder (`src/background/`) takes these
+//! notes, publishes them as dirty hints, and calls back with namespaces to flush.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,56 +17,56 @@ use crate::lsm::state::Life;
 use crate::query::request::Consistency;
 use crate::types::{NamespaceId, NamespaceName, Timestamp, WalSeq, limits};
 
-/// Stands for "no rows wait" where a time is kept.
+/// Timestamp sentinel for "no unflushed rows".
 const NEVER: u64 = u64::MAX;
 
-/// A namespace that a commit of this node left rows in the log of.
+/// A namespace in which this node committed unflushed rows.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DirtyNote {
-    /// Its name.
+    /// The namespace name.
     pub name: NamespaceName,
-    /// Since when its rows wait, milliseconds of this node's monotonic clock; before its start: negative.
+    /// Time it became dirty, in milliseconds on this node's monotonic clock. Negative if before startup.
     pub since_ms: i64,
-    /// Where flushes had come to: once they come further, the note is void.
+    /// The flushed seq at that time. A later flush voids the note.
     pub flushed: WalSeq,
 }
 
-/// An open namespace, as this node knows it without asking the store.
+/// The in-memory flush status of an open namespace.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OpenTail {
-    /// Its name.
+    /// The namespace name.
     pub name: NamespaceName,
-    /// Where flushes have come to.
+    /// The last flushed seq.
     pub flushed: WalSeq,
-    /// Since when this node has known of rows that wait, monotonic milliseconds; `None` where none do.
+    /// Time this node first saw unflushed rows, in monotonic milliseconds. `None` if there are none.
     pub waits_since_ms: Option<u64>,
 }
 
-/// What came of seeing to a namespace.
+/// The outcome of flushing a namespace for the finder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Attended {
     /// There was nothing to flush, or no such namespace.
     Nothing,
     /// All of its rows are in segments.
     Flushed,
-    /// It was flushed, and rows came meanwhile.
+    /// The flush succeeded, but more rows arrived meanwhile.
     FlushedInPart,
-    /// This node flushes it already, or begins nothing new.
+    /// This node is already flushing the namespace, or is draining.
     Busy,
 }
 
-/// A namespace with rows that wait, as a strong look found it.
+/// A namespace in which a strong read found unflushed rows.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Waiting {
     /// The incarnation.
     pub namespace: NamespaceId,
-    /// Where flushes have come to.
+    /// The last flushed seq.
     pub flushed: WalSeq,
-    /// When the newest entry was written, by its writer's clock.
+    /// Time of the newest entry, by its writer's clock.
     pub written_at: Timestamp,
 }
 
-/// Notes that nobody has taken yet.
+/// Notes not yet taken by the finder.
 #[derive(Debug, Default)]
 pub(crate) struct DirtyNotes {
     notes: Mutex<BTreeMap<NamespaceId, DirtyNote>>,
@@ -76,7 +76,7 @@ pub(crate) struct DirtyNotes {
 impl DirtyNotes {
     fn add(&self, id: NamespaceId, note: DirtyNote) {
         let mut notes = self.notes.lock();
-        // What is beyond is only found later, by the sweep.
+        // Namespaces over the limit are left to the sweep.
         if notes.len() < limits::DIRTY_NOTES_MAX || notes.contains_key(&id) {
             notes.insert(id, note);
             self.added.notify_one();
@@ -84,15 +84,15 @@ impl DirtyNotes {
     }
 }
 
-/// What a handle remembers for all this.
+/// Dirty tracking for one namespace handle.
 #[derive(Debug)]
 pub(super) struct Waits {
-    /// Since when rows wait, as this node knows; `NEVER` where none do.
+    /// Time this node first saw unflushed rows, or `NEVER`.
     since_ms: AtomicU64,
-    /// The flushed sequence after which they wait, plus one; 0 where none do. Views cannot tell it afterwards:
-    /// they share what the tail has touched.
+    /// The flushed seq preceding those rows, plus one, or 0 if there are none. Older views cannot supply it, since views
+    /// share the tail's touched ids.
     after: AtomicU64,
-    /// The flushed sequence for which a note was made, plus one.
+    /// The flushed seq of the last note, plus one.
     noted: AtomicU64,
 }
 
@@ -106,13 +106,13 @@ impl Default for Waits {
     }
 }
 
-/// For which flush rows of a view wait; `None` where none do.
+/// Returns the view's flushed seq if it has unflushed rows.
 fn waits_for(view: &View) -> Option<WalSeq> {
     (view.state.life == Life::Live && view.tail.is_touched()).then_some(view.state.flushed_seq)
 }
 
 impl Namespace {
-    /// Keeps when rows began to wait, as views replace each other.
+    /// Tracks the age of unflushed rows as views are published.
     pub(super) fn time_waiting(&self, view: &View) {
         let after = waits_for(view).map_or(0, |flushed| flushed.0.saturating_add(1));
         if self.waits.after.swap(after, Ordering::AcqRel) == after {
@@ -130,14 +130,14 @@ impl Namespace {
         (since_ms != NEVER).then_some(since_ms)
     }
 
-    /// Notes, once a flush, that a commit of this node left rows in the log. Asks the store nothing.
+    /// Records, once per flush, that this node committed unflushed rows. Makes no store requests.
     pub(super) fn note_dirty(&self, view: &View) {
         if let Some(flushed) = waits_for(view) {
             self.note_maybe_dirty(flushed);
         }
     }
 
-    /// As `note_dirty`, where whether a commit left rows is not known.
+    /// Like `note_dirty`, for a commit with an unknown outcome.
     pub(super) fn note_maybe_dirty(&self, flushed: WalSeq) {
         let noted = flushed.0.saturating_add(1);
         if self.waits.noted.swap(noted, Ordering::AcqRel) == noted {
@@ -153,7 +153,7 @@ impl Namespace {
     }
 }
 
-/// Tells how an attempt ended, also where its task is dropped or panics: its place must not stay taken.
+/// A guard that reports an attempt's outcome even if its task is dropped or panics, so that its capacity is released.
 struct EndedOnce<F: FnOnce(Result<Attended>)>(Option<F>);
 
 impl<F: FnOnce(Result<Attended>)> EndedOnce<F> {
@@ -173,7 +173,7 @@ impl<F: FnOnce(Result<Attended>)> Drop for EndedOnce<F> {
 }
 
 impl Engine {
-    /// Resolves once a commit has left rows behind that no note told of. Cancel safe.
+    /// Resolves when a commit adds a dirty note. Cancel safe.
     pub async fn dirtied(&self) {
         self.shared.dirty.added.notified().await;
     }
@@ -196,15 +196,15 @@ impl Engine {
             .collect()
     }
 
-    /// Closes namespaces that nobody has used for `idle_ms` and that have nothing to flush; how many.
-    /// Opening one again costs a few requests: nothing local is durable.
+    /// Closes fully flushed namespaces unused for `idle_ms` and returns their count. Reopening costs a few requests:
+    /// nothing local is durable.
     pub fn close_idle(&self, idle_ms: u64) -> u64 {
         self.shared.past.expire(self.shared.clock.monotonic_ms());
         self.registry.close_idle(idle_ms)
     }
 
-    /// Flushes one incarnation if it has rows in no segment, and tells `ended` what came of it. It runs on a
-    /// task of this engine, which `finish` waits for.
+    /// Flushes one incarnation if it has unflushed rows and passes the outcome to `ended`. Runs on an engine task, which
+    /// `finish` waits for.
     pub fn attend(
         &self,
         name: NamespaceName,
@@ -226,7 +226,7 @@ impl Engine {
             let Some(namespace) = self.registry.find(name).await? else {
                 return Ok(Attended::Nothing);
             };
-            // Strong: what this node remembers may have been flushed elsewhere, or be a dropped incarnation.
+            // Read strongly: another node may have flushed or dropped the cached incarnation.
             let view = namespace.view_at(Consistency::Strong).await?;
             if view.state.life != Life::Live {
                 self.registry.forget(&namespace);
@@ -249,9 +249,8 @@ impl Engine {
         Err(restless(name))
     }
 
-    /// Looks, strongly, whether a namespace has rows in no segment, and deletes what is left of its log where it
-    /// has none; indexes that it lacks are built meanwhile, and garbage is collected; one that is not open is not kept
-    /// open.
+    /// Checks for unflushed rows with a strong read, and cleans up the log if there are none. Also schedules index builds
+    /// and garbage collection. A closed namespace is not kept open.
     ///
     /// Errors: `Unavailable`; `Corrupted`. Cancel safe.
     pub async fn look_for_waiting(&self, name: &NamespaceName) -> Result<Option<Waiting>> {

@@ -1,8 +1,7 @@
-//! Flushing: the tail becomes a segment, and the log it lay in may go.
+//! Flushing: writes the tail to a segment so that its log slots can be truncated.
 //!
-//! Claim, upload, commit. The claim's sequence names the uploads, so nobody else's objects are ever
-//! touched; the commit applies only if the claim still stands and no other flush came first. Whatever
-//! fails on the way leaves the rows where they were, in the log.
+//! The steps are claim, upload, commit. Uploads are keyed by the claim's seq, so workers never touch each other's objects.
+//! The commit applies only if the claim is still active and no other flush came first. On failure the rows stay in the log.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -24,46 +23,45 @@ use crate::store::StoreKind;
 use crate::telemetry::Span;
 use crate::types::{WalSeq, limits};
 
-/// How often a caller that waits for another flusher looks again, milliseconds.
+/// Poll interval while waiting for another flusher, in milliseconds.
 const LOOK_AGAIN_MS: u64 = 100;
-/// From a look at the state of the index to the flush that brings it up to date, milliseconds: what is being loaded
-/// meanwhile comes along.
+/// Delay between an index status request and the flush it triggers, in milliseconds. Lets ongoing writes join the flush.
 const WATCHED_MS: u64 = 2_000;
-/// Between such a flush and the one before, milliseconds: a program that looks all the time would make a segment of
-/// every write.
+/// Minimum gap between such a flush and the previous one, in milliseconds. Otherwise a polling client would cause one
+/// segment per write.
 const WATCHED_EVERY_MS: u64 = 30_000;
-/// How often merges may come between a flush and its commit: each costs the log a slot, and no rows are sent again.
+/// Maximum rebases of a flush onto concurrent merges. Each costs a slot but uploads no rows again.
 const REBASES_MAX: u32 = 8;
 
-/// What this node does about flushing a namespace.
+/// This node's flush state for a namespace.
 #[derive(Debug, Default)]
 pub(crate) struct Flusher {
     /// Held while a flush of this node runs.
     running: AsyncMutex<()>,
-    /// Whether a background flush is under way or asked for.
+    /// Whether a background flush is running or requested.
     asked: AtomicBool,
-    /// Whether a flush by age is set.
+    /// Whether an age-based flush is scheduled.
     timed: AtomicBool,
-    /// Whether a flush is set because someone looks at the state of the index.
+    /// Whether an index status request has scheduled a flush.
     watched: AtomicBool,
-    /// When the last flush ended, monotonic milliseconds; 0 before the first.
+    /// End of the last flush, in monotonic milliseconds. 0 before the first.
     flushed_ms: AtomicU64,
-    /// How long one that failed is left alone.
+    /// Backoff after a failed flush.
     rest: Rest,
     pub(super) claims: Mutex<Claims>,
 }
 
-/// What came of a flush.
+/// The outcome of a flush.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Flushed {
-    /// The tail up to this sequence is in segments now.
+    /// The tail was flushed up to this seq.
     Done(WalSeq),
-    /// There was nothing to flush: all up to this sequence is.
+    /// Everything up to this seq was already flushed.
     Nothing(WalSeq),
 }
 
 impl Namespace {
-    /// Flushes if the tail has grown enough, or sees to it that it is flushed when it is old enough.
+    /// Starts a flush if the tail is large enough, and otherwise schedules an age-based one.
     pub(super) fn consider_flush(self: &Arc<Self>, view: &View) {
         if view.seq == view.state.flushed_seq || self.shared.shutdown.is_triggered() {
             return;
@@ -82,14 +80,14 @@ impl Namespace {
         }
     }
 
-    /// Has the tail flushed for its size, unless that is asked for already; a while after a failure.
+    /// Requests a size-based flush unless one is pending. Respects the backoff.
     pub(super) fn flush_soon(self: &Arc<Self>) {
         if !self.flusher.asked.swap(true, Ordering::AcqRel) {
             self.flush_after(0, |flusher| &flusher.asked);
         }
     }
 
-    /// Notes how a flush ended.
+    /// Records the outcome of a flush.
     fn note_flush(&self, flushed: &Result<Flushed>) {
         let rest = &self.flusher.rest;
         let now_ms = self.shared.clock.monotonic_ms();
@@ -103,14 +101,14 @@ impl Namespace {
         tracing::warn!(namespace = %self.name, error = %error.chain(), "flush failed");
     }
 
-    /// Has the tail flushed when it is old enough, unless that is set already.
+    /// Schedules an age-based flush unless one is pending.
     fn flush_by_age(self: &Arc<Self>) {
         if !self.flusher.timed.swap(true, Ordering::AcqRel) {
             self.flush_after(self.shared.options.flush_age_ms, |flusher| &flusher.timed);
         }
     }
 
-    /// Has the tail flushed shortly for a client that looks whether the index is up to date: many wait for that before
+    /// Schedules an early flush for a client polling the index status. Many clients wait for an up-to-date index before
     /// they search.
     pub(super) fn flush_for_a_watcher(self: &Arc<Self>) {
         if self.flusher.watched.swap(true, Ordering::AcqRel) {
@@ -125,7 +123,7 @@ impl Namespace {
         self.flush_after(wait_ms, |flusher| &flusher.watched);
     }
 
-    /// Starts a background flush after a while, and clears what says that it was asked for.
+    /// Clears the `asked` flag and starts a background flush after a delay.
     fn flush_after(self: &Arc<Self>, after_ms: u64, asked: fn(&Flusher) -> &AtomicBool) {
         let namespace = Arc::downgrade(self);
         let shutdown = self.shared.shutdown.clone();
@@ -139,7 +137,7 @@ impl Namespace {
                         () = shutdown.triggered() => return,
                     }
                 }
-                // A handle that was closed meanwhile has nothing to flush that its next owner has not.
+                // If the handle was closed, the next one to open the namespace sees the same rows.
                 let Some(namespace) = namespace.upgrade() else {
                     return;
                 };
@@ -147,7 +145,7 @@ impl Namespace {
                 wait_ms = namespace.flusher.rest.left_ms(now);
                 if wait_ms == 0 {
                     asked(&namespace.flusher).store(false, Ordering::Release);
-                    // Boxed: every namespace with rows in its log has such a task, which mostly waits.
+                    // Boxed because every dirty namespace has such a task, and it is mostly asleep.
                     return Box::pin(namespace.flush_in_background()).await;
                 }
             }
@@ -155,20 +153,20 @@ impl Namespace {
     }
 
     async fn flush_in_background(self: &Arc<Self>) {
-        // One that runs already may have begun before the newest rows came: they are timed below.
+        // A running flush may predate the newest rows, which are scheduled below.
         if let Err(error) = self.flush_unless_running().await
             && error.code() == "namespace_not_found"
         {
             return;
         }
-        // What came meanwhile is considered again; what failed is tried again when it is old enough.
+        // Schedule an age-based flush for new rows and for those of a failed flush.
         let view = self.view();
         if view.seq > view.state.flushed_seq && view.tail.is_touched() {
             self.flush_by_age();
         }
     }
 
-    /// Flushes, unless a flush of this node runs: `false`. A failure is told here.
+    /// Flushes and logs any failure. Returns `false` if this node is already flushing.
     pub(super) async fn flush_unless_running(self: &Arc<Self>) -> Result<bool> {
         let Ok(_running) = self.flusher.running.try_lock() else {
             return Ok(false);
@@ -180,10 +178,10 @@ impl Namespace {
         flushed.map(|_| true)
     }
 
-    /// Flushes all that was acknowledged before this call, and waits for it.
+    /// Flushes all writes acknowledged before this call and waits for completion.
     ///
-    /// Errors: `NotFound`, `Unavailable`, `OutcomeUnknown`: the rows are safe in either case. Cancel safe:
-    /// run on a task of its own, a flush that has begun goes on.
+    /// Errors: `NotFound`, `Unavailable`, `OutcomeUnknown`; no rows are lost. Cancel safe when run on its own task: a
+    /// started flush continues.
     pub(crate) async fn flush(self: &Arc<Self>) -> Result<Flushed> {
         Ok(self.flush_and_hold().await?.0)
     }
@@ -197,14 +195,14 @@ impl Namespace {
 
     async fn flush_once(self: &Arc<Self>) -> Result<Flushed> {
         let flushed = self.flush_all().await;
-        // Which rows are gone cannot be told without the ids of each segment.
+        // Resolving deletions needs the ids in each segment's index file.
         flushed.inspect_err(|error| self.consider_repair(error))
     }
 
     async fn flush_all(self: &Arc<Self>) -> Result<Flushed> {
         let began_ms = self.shared.clock.monotonic_ms();
         let waits = 2 * PATIENCE_MS_MAX / LOOK_AGAIN_MS;
-        // What cannot be read would fail the flush after its claim, and cost the log two slots.
+        // Surface read errors before claiming: a failure after that costs two slots.
         let view = self.view();
         self.changed_segments(&view, view.seq).await?;
         for _ in 0..waits {
@@ -246,7 +244,7 @@ impl Namespace {
         .with_retry_after_ms(5_000))
     }
 
-    /// Builds, uploads and commits what a claim covers: all rows of its view.
+    /// Builds, uploads and commits all tail rows of a claim's view.
     async fn flush_under(self: &Arc<Self>, claim: WalSeq, view: &Arc<View>) -> Result<Flushed> {
         let mut changed = self.changed_segments(view, view.seq).await?;
         let sealed = self.seal(view).await?;
@@ -260,7 +258,7 @@ impl Namespace {
         for _ in 0..REBASES_MAX {
             let mut deletions = Vec::with_capacity(changed.len());
             for changed in changed {
-                // No name is ever written with two contents.
+                // Never reuse a key for different contents.
                 deletions.push(self.place_deletions(claim, attempt, changed).await?);
                 attempt += 1;
             }
@@ -280,7 +278,7 @@ impl Namespace {
                 }
                 Err(reason) => last = reason,
             }
-            // Segments that rows were deleted of have been merged meanwhile: only what is said of segments changes.
+            // Segments with deleted rows were merged meanwhile. Only the deletions need rebasing.
             let newest = self.view();
             let stands = newest.state.claims.contains_key(&claim);
             let is_first = newest.state.flushed_seq == view.state.flushed_seq;
@@ -293,7 +291,7 @@ impl Namespace {
         Err(superseded(&self.name, last))
     }
 
-    /// Appends the commit of what was claimed; gives the state it made, or why it came to nothing.
+    /// Commits claimed work. Returns the resulting state, or the reason the commit had no effect.
     pub(super) async fn commit_claimed(
         self: &Arc<Self>,
         claim: WalSeq,
@@ -324,7 +322,7 @@ impl Namespace {
         )))
     }
 
-    /// Appends an entry that has no rows and that nobody needs to find again.
+    /// Appends an entry that has no rows and never needs to be looked up again.
     pub(super) async fn append_plain(
         self: &Arc<Self>,
         slot: &mut Option<Log>,

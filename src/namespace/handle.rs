@@ -1,4 +1,4 @@
-//! One open namespace on this node: its log, its tail, and the view that readers take.
+//! An open namespace on this node: its log, its tail, and the view that readers take.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -28,7 +28,7 @@ use crate::telemetry::{Links, Span};
 use crate::types::{NamespaceId, NamespaceName, NamespaceSchema, SlotName, WalSeq};
 use crate::wal::{Advanced, Proof, Wal};
 
-/// The log as this node knows it, and the rows it brought.
+/// This node's copy of the log state and its tail.
 #[derive(Debug)]
 pub(crate) struct Log {
     pub(crate) state: Arc<State>,
@@ -37,7 +37,7 @@ pub(crate) struct Log {
 }
 
 impl Log {
-    /// Takes slots that were adopted.
+    /// Applies adopted slots.
     pub(crate) fn adopt(&mut self, state: Arc<State>, adopted: &[(Slot, Applied)]) -> Result<()> {
         self.state = state;
         let schema = &self.state.schema;
@@ -60,7 +60,7 @@ impl Log {
     }
 }
 
-/// What a reader sees: one state and its tail. Never changes once published, but that its proof is renewed.
+/// A reader's snapshot of one state and its tail. Immutable once published, except for proof renewal.
 #[derive(Debug)]
 pub(crate) struct View {
     pub(crate) seq: WalSeq,
@@ -69,30 +69,30 @@ pub(crate) struct View {
     pub(crate) tail: TailView,
     /// A reader for each live segment, in the order of the state.
     pub(crate) segments: Arc<[SegmentReader]>,
-    /// The rows of each that this view sees: found out by the first who asks.
+    /// The visible rows of each segment, computed lazily.
     pub(super) live_rows: OnceCell<Arc<[Arc<RowMask>]>>,
-    /// Whether a segment lacks an index that the schema wants: found out by the first who asks.
+    /// Whether a segment lacks an index that the schema requires, computed lazily.
     lacks_index: OnceLock<bool>,
-    /// After how many reads segments are to be merged, at once where it is 0: found out by the first who asks.
+    /// Number of reads that triggers a merge, computed lazily. 0 means immediately.
     merge_after: OnceLock<u64>,
-    /// Queries that looked into its segments.
+    /// Number of queries that read this view's segments.
     reads: AtomicU64,
-    /// How to ask whether it is still current.
+    /// The probe that checks whether this view is current.
     pub(crate) probe: lsm::Probe,
-    /// The proof of this very state: a newer state's would let this view pass for current.
+    /// The proof of this exact state. A newer state's proof would make a stale view look current.
     proof: Mutex<Proof>,
 }
 
 impl View {
-    /// The view of a log; readers of segments that `before` had are kept, with what they have learnt.
+    /// Builds the view of a log, reusing the segment readers of `before` and their caches.
     pub(super) fn of(log: &Log, before: Option<&Self>, shared: &Shared) -> Self {
         let state = &log.state;
         let known: &[SegmentReader] = before.map_or(&[], |view| &view.segments);
-        // Both ascend by id.
+        // Both lists are sorted by id.
         let reader = |segment: &Arc<Segment>| match known
             .binary_search_by_key(&segment.id, |reader| reader.segment().id)
         {
-            // The same files: an index may have been built since.
+            // Compare index files: the index may have been rebuilt.
             Ok(at) if known[at].segment().index == segment.index => known[at].clone(),
             _ => shared.reader(segment),
         };
@@ -111,19 +111,19 @@ impl View {
         }
     }
 
-    /// Whether a segment lacks an index that the schema wants.
+    /// Whether a segment lacks an index that the schema requires.
     pub(crate) fn lacks_index(&self) -> bool {
         *self
             .lacks_index
             .get_or_init(|| lsm::indexing::is_lacking(&self.state))
     }
 
-    /// Counts a query that looks into its segments.
+    /// Counts a query that reads this view's segments.
     pub(super) fn note_read(&self) {
         self.reads.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Which segments are to be merged, by the policy of this node and the settings of the namespace.
+    /// Returns the merge due under the node's policy and the namespace's settings.
     pub(super) fn due_merge(&self, compaction: &Compaction) -> Option<Wanted> {
         let after = *self.merge_after.get_or_init(|| {
             let Compaction {
@@ -147,31 +147,30 @@ impl View {
         *self.proof.lock()
     }
 
-    /// Takes what a probe of this view has proven.
+    /// Renews the proof after a probe of this view.
     pub(crate) fn renew(&self, proof: Proof) {
         let mut mine = self.proof.lock();
         *mine = mine.newer(proof);
     }
 }
 
-/// Where catching up led.
+/// The result of catching up.
 #[derive(Debug)]
 pub(crate) struct CaughtUp {
     pub(crate) view: Arc<View>,
-    /// Whether the log had been truncated under this node: what it knew of slots it lost is void then.
+    /// Whether the log was truncated past this node's position, which voids its knowledge of lost slot races.
     pub(crate) reopened: bool,
 }
 
-/// One open namespace.
+/// An open namespace.
 #[derive(Debug)]
 pub(crate) struct Namespace {
     pub(crate) shared: Arc<Shared>,
     pub(crate) name: NamespaceName,
-    /// The record of the name by which this handle found its log. One that restored the log since counts for more.
+    /// The name record that led to this log. A later undelete record takes precedence.
     record: u64,
     pub(crate) wal: Wal,
-    /// `None` after an outcome that could not be resolved: opened again from the bucket by the next one
-    /// who needs it.
+    /// `None` after an unresolved outcome. The next use reopens the log from the bucket.
     pub(crate) log: AsyncMutex<Option<Log>>,
     view: ArcSwap<View>,
     pub(crate) queue: CommitQueue,
@@ -185,17 +184,17 @@ pub(crate) struct Namespace {
     pub(super) activity: Activity,
     /// Spans of commits, for their flush.
     pub(super) commit_spans: Links,
-    /// Spans that made segments, by claim, for their merge.
+    /// Spans that created segments, by claim, for their merge.
     pub(super) segment_spans: Links,
-    /// The slot at which the log could not be read on: nothing is appended before it reads well.
+    /// The unreadable slot that stopped replay. Appends are blocked until it can be read.
     stopped: Mutex<Option<SlotName>>,
-    /// When its view was last proven current, monotonic milliseconds.
+    /// Time the view was last proven current, in monotonic milliseconds.
     proven_at_ms: AtomicU64,
     used_at_ms: AtomicU64,
 }
 
 impl Namespace {
-    /// Makes a handle around a log that was read or begun at some moment after `began_ms`.
+    /// Creates a handle for a log that was read or created after `began_ms`.
     pub(crate) fn new(
         shared: Arc<Shared>,
         (name, record): (NamespaceName, u64),
@@ -237,7 +236,7 @@ impl Namespace {
         self.wal.id()
     }
 
-    /// The record by which the name means a log in this state.
+    /// Returns the name record that binds the name to this log in `state`.
     pub(crate) fn record_of(&self, state: &State) -> u64 {
         state.restored.unwrap_or(self.record)
     }
@@ -256,7 +255,7 @@ impl Namespace {
         self.used_at_ms.load(Ordering::Relaxed)
     }
 
-    /// How long ago its view was proven current, milliseconds of this node's monotonic clock.
+    /// Milliseconds since the view was proven current, on the monotonic clock.
     pub(crate) fn staleness_ms(&self) -> u64 {
         let now = self.shared.clock.monotonic_ms();
         now.saturating_sub(self.proven_at_ms.load(Ordering::Acquire))
@@ -267,7 +266,7 @@ impl Namespace {
         self.proven_at_ms.fetch_max(began_ms, Ordering::AcqRel);
     }
 
-    /// Publishes what the log says now.
+    /// Publishes a view of the log's current state.
     pub(crate) fn publish(&self, log: &Log) -> Arc<View> {
         let before = self.view();
         let view = Arc::new(View::of(log, Some(&before), &self.shared));
@@ -289,7 +288,7 @@ impl Namespace {
             .add(change(view.tail.memory_bytes, old_bytes));
     }
 
-    /// The log, opened again from the bucket where it had to be discarded.
+    /// Takes the log, reopening it from the bucket if it was discarded.
     pub(crate) async fn take_log(&self, slot: &mut Option<Log>) -> Result<Log> {
         match slot.take() {
             Some(mut log) => {
@@ -302,19 +301,19 @@ impl Namespace {
             }
             None => {
                 let log = self.open_again().await?;
-                // Whoever decides by this log reads flushed documents through the view: it must not be older.
+                // Writers read flushed documents through the view, so it must not lag this log.
                 self.publish(&log);
                 Ok(log)
             }
         }
     }
 
-    /// Catches up with the bucket and publishes. On an error the log is discarded, not half changed.
+    /// Catches up with the bucket and publishes a view. An error never leaves the log partly updated.
     pub(crate) async fn catch_up(&self, slot: &mut Option<Log>) -> Result<CaughtUp> {
         let mut reopened = false;
         let began_ms = self.shared.clock.monotonic_ms();
         let mut log = self.take_log(slot).await?;
-        // The state and rows of `log` stay whole until everything has been read.
+        // `log` stays unchanged until everything has been read.
         let advanced = match self.wal.advance((*log.state).clone(), log.proof).await {
             Ok(advanced) => advanced,
             Err(error) => {
@@ -349,7 +348,7 @@ impl Namespace {
         Ok(CaughtUp { view, reopened })
     }
 
-    /// Records how late the commits of other nodes arrive, and starts a span that names them.
+    /// Records the replication lag and starts a span for the adopted slots.
     fn observe_replay(&self, adopted: &[(Slot, Applied)]) -> Option<Span> {
         let (first, last) = (&adopted.first()?.0.header, &adopted.last()?.0.header);
         let lag_ms = self
@@ -370,7 +369,7 @@ impl Namespace {
         Some(span)
     }
 
-    /// Opens the log anew.
+    /// Reopens the log.
     pub(crate) async fn open_again(&self) -> Result<Log> {
         let opened = open::open_log(&self.shared, &self.wal, None).await;
         let log = opened.inspect_err(|error| self.note_stop(error))?;
@@ -378,13 +377,12 @@ impl Namespace {
         Ok(log)
     }
 
-    /// Whether the log has a slot that could not be read. Whoever wants to know what is newest, or to append,
-    /// must catch up first.
+    /// Whether the log has an unreadable slot. If so, strong reads and appends must catch up first.
     pub(crate) fn is_stopped(&self) -> bool {
         self.stopped.lock().is_some()
     }
 
-    /// Remembers the slot that an error names, if it is damage of one.
+    /// Records the corrupt slot that `error` names, if any.
     fn note_stop(&self, error: &Error) {
         if error.kind() != ErrorKind::Corrupted {
             return;
@@ -399,8 +397,8 @@ impl Namespace {
         }
     }
 
-    /// Goes on at a state that was read just now. A slot that was damaged and is not there any more is no end
-    /// of the log: it is not written anew. Errors: `Corrupted` naming it.
+    /// Resumes at a freshly read state. A corrupt slot that has since vanished is not the end of the log and must not be
+    /// rewritten. Errors: `Corrupted` naming that slot.
     fn go_on(&self, state: &State) -> Result<()> {
         let mut stopped = self.stopped.lock();
         match *stopped {
@@ -439,7 +437,7 @@ impl Drop for Namespace {
     }
 }
 
-/// The answer to anything asked of a namespace that does not exist.
+/// The error for a namespace that does not exist.
 pub(crate) fn not_found(name: &NamespaceName) -> Error {
     Error::new(
         ErrorKind::NotFound,

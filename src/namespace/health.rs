@@ -5,7 +5,7 @@ use super::describe::Health;
 use crate::format::path;
 
 impl Engine {
-    /// Asks the store, and tells how this node is: one read, and a write where the newest one failed.
+    /// Reports this node's health. Costs one store read, plus a write if the latest write failed.
     pub async fn health(&self) -> Health {
         let asked = self.shared.bucket.get(path::STORE).await;
         let write_error = self.shared.writable.fault(&self.shared).await;

@@ -1,11 +1,9 @@
-//! Building index files of segments that live: of one made before an attribute became filterable, and of one whose index
-//! file is damaged or gone.
+//! Index builds for live segments that predate a filterable attribute, or whose index file is corrupt or missing.
 //!
-//! Read the documents, claim, build, upload, commit, segment after segment. The commit applies only while its claim
-//! stands and the segment has the index file that it was built to replace; until then queries read the documents
-//! row by row. Rows never change, so that flushes go on beside it. Any number of nodes may be at it: the claim keeps
-//! them from doing the same work, and where it does not, one of them has worked in vain. What is damaged is found in
-//! `repair.rs`.
+//! For each segment: read the documents, claim, build, upload, commit. The commit applies only while the claim is active
+//! and the segment still has the index file being replaced. Until then, queries scan the documents. Rows are immutable, so
+//! flushes run concurrently. Any number of nodes may build: the claim prevents duplicate work, and if it does not, one
+//! result is discarded. `repair.rs` detects corruption.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -28,12 +26,12 @@ use crate::lsm::{Entry, IndexUpdate, Segment, SegmentId, State, indexing};
 use crate::segment::missing;
 use crate::types::WalSeq;
 
-/// How long what another node has claimed is left to it before the next look, milliseconds.
+/// Poll interval while another node holds the claim, in milliseconds.
 const LOOK_AGAIN_MS: u64 = 1_000;
-/// How often documents are read: what is damaged may have been damaged on the way.
+/// Read attempts per document file, since corruption may happen in transit.
 const READS_MAX: u32 = 2;
 
-/// What this node does about building indexes of a namespace.
+/// This node's index build state for a namespace.
 #[derive(Debug, Default)]
 pub(crate) struct Builder {
     chore: Chore,
@@ -41,16 +39,16 @@ pub(crate) struct Builder {
     pub(super) suspects: Suspects,
 }
 
-/// A segment that wants an index file.
+/// A segment that needs a new index file.
 #[derive(Debug, Clone)]
 pub(super) struct Wanting {
     pub(super) segment: Arc<Segment>,
-    /// Whether its index file is suspected: it is replaced where it is damaged indeed.
+    /// Whether the index file is suspect. It is replaced only if corruption is confirmed.
     pub(super) is_suspect: bool,
 }
 
 impl Wanting {
-    /// Whether a state still wants it.
+    /// Whether the build is still needed in `state`.
     fn is_wanted(&self, state: &State) -> bool {
         let id = self.segment.id;
         let Some(now) = state.segment(id) else {
@@ -61,19 +59,18 @@ impl Wanting {
     }
 }
 
-/// What came of building the index file of one segment.
+/// The outcome of building one segment's index file.
 pub(super) enum Built {
-    /// It is committed; this is the state it made.
+    /// The index was committed, with the resulting state.
     Done(Arc<State>),
-    /// The segment lacks nothing, or is gone.
+    /// The segment needs no build, or no longer exists.
     Nothing,
-    /// Another node is at it.
+    /// Another node holds the claim.
     Busy,
 }
 
 impl Namespace {
-    /// Sees to it that indexes which segments of a view lack are built, and those that are damaged built again, unless
-    /// that is under way already.
+    /// Starts building the view's missing and corrupt indexes, unless a build is running.
     pub(super) fn consider_index_build(self: &Arc<Self>, view: &View) {
         let is_due = view.state.life == Life::Live && self.wants_index(view);
         if !is_due || self.shared.shutdown.is_triggered() {
@@ -89,7 +86,7 @@ impl Namespace {
         view.lacks_index() || self.builder.suspects.any()
     }
 
-    /// Builds what is lacking, after other namespaces of this node; `true` where some is lacking still.
+    /// Builds indexes under the node-wide permit. Returns `true` if more are needed.
     async fn build_in_turn(self: &Arc<Self>) -> bool {
         let shutdown = &self.shared.shutdown;
         let built = tokio::select! {
@@ -111,20 +108,19 @@ impl Namespace {
             self.shared.note_damage(error);
             tracing::warn!(namespace = %self.name, error = %error.chain(), "index was not built");
         }
-        // What became lacking meanwhile, and what failed, is for the same task.
+        // The same task handles retries and newly needed indexes.
         let is_over = gone || shutdown.is_triggered() || !self.wants_index(&self.view());
         self.builder.chore.end_step(!is_over)
     }
 
-    /// Builds the index files of all segments that lack an index or have a damaged one, one after the other.
+    /// Builds all missing and corrupt index files sequentially.
     ///
-    /// Errors: of the first segment whose documents are damaged, after the others; any other at once. Documents
-    /// are safe in either case.
+    /// Errors: the first corruption, once the other segments are done; any other error immediately. No documents are lost.
     async fn build_indexes(self: &Arc<Self>) -> Result<()> {
         let mut tried: BTreeSet<SegmentId> = BTreeSet::new();
         let (mut newest, mut damage) = (None, None);
         if self.builder.suspects.any() {
-            // Somebody else may have replaced them.
+            // Another node may have replaced them.
             self.current_view().await?;
         }
         while !self.shared.shutdown.is_triggered() {
@@ -163,12 +159,12 @@ impl Namespace {
         }
     }
 
-    /// How long after another node was found at it the next look is, milliseconds.
+    /// Retry delay when another node holds the claim, in milliseconds.
     pub(super) fn again_ms(&self) -> u64 {
         self.shared.options.claim_patience_ms.max(LOOK_AGAIN_MS)
     }
 
-    /// A segment of a view that was not tried: first those whose index file cannot be read.
+    /// Returns the next untried segment, suspects first.
     fn next_wanting(&self, view: &View, tried: &BTreeSet<SegmentId>) -> Option<Wanting> {
         let suspects = self.builder.suspects.of(&view.state);
         let mut suspects = suspects.into_iter().map(|segment| (segment, true));
@@ -192,7 +188,7 @@ impl Namespace {
         if self.is_claimed(ClaimKind::IndexBuild).await? {
             return Ok(Built::Busy);
         }
-        // What cannot be read would fail after the claim, and cost the log two slots.
+        // Surface read errors before claiming: a failure after that costs two slots.
         let documents = match self.read_documents(segment).await {
             Err(error) if is_missing(&error) => match self.gone(error).await? {
                 Gone::Lost(damage) => return Err(damage),
@@ -212,7 +208,7 @@ impl Namespace {
         };
         if built.is_err() {
             self.abort(ClaimKind::IndexBuild, claim).await;
-            // Merged meanwhile: what took its rows has all indexes that were wanted then.
+            // Merged meanwhile: the output has all indexes required at that time.
             if self.view().state.segment(id).is_none() {
                 return Ok(Built::Nothing);
             }
@@ -271,7 +267,7 @@ impl Namespace {
         committed.map_err(|reason| self.in_vain(reason))
     }
 
-    /// Reads the whole of a segment's documents, which are proved by their hash.
+    /// Reads a segment's whole document file and verifies its hash.
     async fn read_documents(&self, segment: &Arc<Segment>) -> Result<Bytes> {
         let file = &segment.parquet;
         let mut reads = 0;

@@ -1,8 +1,8 @@
-//! Deleting namespaces and bringing them back.
+//! Deleting and undeleting namespaces.
 //!
-//! A deletion commits a `Drop` entry to the log, marks the namespace for the reaper, then writes the record that frees the
-//! name. An undelete writes the record that gives the name back, then commits `Undrop`. `lsm::naming` tells which step is
-//! missing where a server died in between, and why no name ever means two namespaces that live.
+//! A delete commits a `Drop` entry, marks the namespace for the reaper, then writes the record that frees the name. An
+//! undelete writes the record that restores the name, then commits `Undrop`. `lsm::naming` finds the missing step after a
+//! crash, and explains why a name never resolves to two live namespaces.
 
 use std::sync::Arc;
 
@@ -20,29 +20,29 @@ use crate::lsm::{Entry, State};
 use crate::store::{Resolved, create_once};
 use crate::types::{NamespaceId, NamespaceName, Timestamp};
 
-/// Times in marks up to here are none: the namespace was purged, and no grace counts.
+/// Marker timestamps up to this value denote a purge, which has no grace period.
 const PURGED_MAX: Timestamp = Timestamp(1_000_000_000);
 
-/// The time in the mark of a namespace that was purged in a life that began so: that of an earlier life does not count.
+/// Returns the timestamp for a purge marker. It encodes the last undelete, so that earlier markers do not apply.
 pub(super) fn purged(state: &State) -> Timestamp {
     Timestamp(i64::try_from(state.restored_by()).unwrap_or(i64::MAX)).min(PURGED_MAX)
 }
 
-/// Whether a mark is one of a purge.
+/// Whether a marker timestamp denotes a purge.
 pub(super) fn is_purge(since: Timestamp) -> bool {
     since <= PURGED_MAX
 }
 
 impl Engine {
-    /// Drops a namespace: hidden at once on every node. Until the grace is over it can be brought back.
+    /// Drops a namespace, hiding it on every node immediately. It can be undeleted within the grace period.
     ///
     /// Errors: `NotFound`, `Unavailable`, `OutcomeUnknown`. Cancel safe: it may still be dropped.
     pub async fn delete(&self, name: &NamespaceName) -> Result<()> {
         self.end(name, false).await
     }
 
-    /// Deletes permanently, without the undelete period: objects are removed as soon as no node can take them for its own.
-    /// Errors and cancel safety: as `delete`.
+    /// Deletes permanently, without the undelete period. Objects are removed as soon as no node can rely on them. Errors
+    /// and cancel safety: as `delete`.
     pub async fn purge(&self, name: &NamespaceName) -> Result<()> {
         self.end(name, true).await
     }
@@ -50,18 +50,18 @@ impl Engine {
     async fn end(&self, name: &NamespaceName, purge: bool) -> Result<()> {
         for _ in 0..TRIES_MAX {
             let namespace = match self.find(name).await {
-                // Its documents are given up anyway.
+                // The documents are being discarded anyway.
                 Err(error) if error.kind() == ErrorKind::Corrupted => {
                     self.give_up_damage(name, error).await?;
                     continue;
                 }
                 found => found?,
             };
-            // A caller that goes away must not leave the name half dropped.
+            // Cancellation must not leave the name half dropped.
             let (engine, dropped) = (self.clone(), Arc::clone(&namespace));
             let drop = self.on_a_task(async move { engine.drop_namespace(&dropped, purge).await });
             match drop.await {
-                // Its log had ended before: the name may mean another incarnation by now.
+                // Already dropped: the name may resolve to another incarnation.
                 Err(error) if error.code() == "namespace_not_found" => {
                     self.registry.forget(&namespace);
                 }
@@ -74,7 +74,7 @@ impl Engine {
         Err(restless(name))
     }
 
-    /// Makes a name or a log that cannot be read readable for its end. Errors: `error` where that is not to be had.
+    /// Repairs a corrupt name record or log enough to delete the namespace. Errors: `error` if that is impossible.
     async fn give_up_damage(&self, name: &NamespaceName, error: Error) -> Result<()> {
         let record = error.detail("object");
         if let Some(record) = record.filter(|key| path::kind_of(key) == KeyKind::Name) {
@@ -89,8 +89,8 @@ impl Engine {
     async fn drop_namespace(&self, namespace: &Arc<Namespace>, purge: bool) -> Result<()> {
         let ended = namespace.drop_log().await?;
         self.registry.forget(namespace);
-        // The log has decided; the record makes the name free again. Whoever meets the gap closes it, so
-        // that a failure here is none of the caller's.
+        // The drop is committed and the record only frees the name. The next open completes this step, so a failure here is
+        // not returned.
         let (id, name) = (namespace.id(), &namespace.name);
         let next = namespace.record_of(&ended) + 1;
         let since = purge.then(|| purged(&ended));
@@ -104,11 +104,11 @@ impl Engine {
         Ok(())
     }
 
-    /// Brings back the namespace that was dropped last under a name, as it was.
+    /// Restores the namespace most recently dropped under `name`.
     ///
-    /// Errors: `NotFound` where there was none; `Conflict` with code `namespace_exists` where the name means one;
-    /// `Gone` with code `namespace_reaped` once the grace is over; `Unavailable`; `OutcomeUnknown`. Cancel safe: it may
-    /// still come back.
+    /// Errors: `NotFound` if there was none; `Conflict` with code `namespace_exists` if the name is in use; `Gone` with
+    /// code `namespace_reaped` after the grace period; `Unavailable`; `OutcomeUnknown`. Cancel safe: it may still be
+    /// restored.
     pub async fn undelete(&self, name: &NamespaceName) -> Result<()> {
         let (engine, name) = (self.clone(), name.clone());
         self.on_a_task(async move { engine.undelete_now(&name).await })
@@ -137,7 +137,7 @@ impl Engine {
                 Life::Reaped => return Err(reaped(name)),
                 // Another undelete came first.
                 Life::Live if state.restored_by() >= next => continue,
-                // An undelete of format level 1 died half way: its log lives and nothing means it.
+                // A format level 1 undelete crashed halfway, leaving a live log without a name.
                 Life::Live => {
                     namespace.drop_unnamed(&state).await?;
                     continue;
@@ -148,7 +148,7 @@ impl Engine {
             if let Resolved::Other(_) = name::put_record(bucket, name, next, restored).await? {
                 continue;
             }
-            // The name means it from here on. Only a reaper that ended the log before can undo that.
+            // The name is bound from here on. Only an earlier reap can undo that.
             return match namespace.revive_log(next).await {
                 Ok(()) => Ok(()),
                 Err(error) if error.code() == "namespace_reaped" => {
@@ -166,7 +166,7 @@ impl Engine {
 }
 
 impl Namespace {
-    /// Ends this log and gives the state that it ended in. Errors: `NotFound` where it had ended.
+    /// Commits `Drop` and returns the last live state. Errors: `NotFound` if already dropped.
     async fn drop_log(self: &Arc<Self>) -> Result<State> {
         let ended = Mutex::new(None);
         let dropped = self.commit_decided(|state, batch| {
@@ -180,7 +180,7 @@ impl Namespace {
         ended.into_inner().ok_or_else(|| not_found(&self.name))
     }
 
-    /// Ends a log that no name means, if nothing has happened to it since `seen`; whether it did.
+    /// Drops an unnamed log if it is unchanged since `seen`. Returns whether it did.
     pub(super) async fn drop_unnamed(self: &Arc<Self>, seen: &State) -> Result<bool> {
         let dropped = self.commit_decided(|state, batch| {
             let is_same = state.seq == seen.seq && state.life == Life::Live;
@@ -189,12 +189,12 @@ impl Namespace {
         Ok(dropped.await?.is_some())
     }
 
-    /// Lets a log live again by a record of its name that is there; does nothing where that has been done.
+    /// Commits `Undrop` for an existing name record. Idempotent.
     ///
     /// Errors: `Gone` with code `namespace_reaped`; `Unavailable`; `OutcomeUnknown`.
     pub(super) async fn revive_log(self: &Arc<Self>, record: u64) -> Result<()> {
         let revived = self.commit_decided(|state, _| match state.life {
-            // It has lived again, whatever became of it since.
+            // Already restored, regardless of what happened since.
             _ if state.restored_by() >= record => Ok(None),
             Life::Reaped => Err(reaped(&self.name)),
             Life::Dropped => Ok(Some(Entry::Undrop {
@@ -207,7 +207,7 @@ impl Namespace {
 }
 
 impl Namespace {
-    /// Has the reaper look again at a namespace that it has removed.
+    /// Marks an already reaped namespace for the reaper again.
     pub(super) fn reap_again(self: &Arc<Self>) {
         let namespace = Arc::clone(self);
         self.shared.tasks.spawn(async move {
@@ -222,7 +222,7 @@ impl Namespace {
 }
 
 impl Shared {
-    /// Writes what follows the drop of an incarnation: its mark, then record `next` of its name.
+    /// Completes a drop: writes the reaper's marker, then name record `next`.
     pub(super) async fn free_name(
         &self,
         name: &NamespaceName,

@@ -1,4 +1,4 @@
-//! The manifests of a namespace: which there are, which stay, and the store's own clock, by which the time they stay is told.
+//! Manifest listing and retention, and the store clock that retention is measured by.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::store::{GetOutcome, Listed};
 use crate::types::{Timestamp, WalSeq};
 
 impl Namespace {
-    /// Writes a manifest; a failure is only told: the log says it all.
+    /// Writes a manifest. Failures are only logged, since the log is authoritative.
     pub(in crate::namespace) async fn put_manifest(&self, state: &State) {
         match manifest::write(&*self.shared.bucket, self.id(), &self.name, state).await {
             Ok(Written::Done) => {}
@@ -23,7 +23,7 @@ impl Namespace {
         }
     }
 
-    /// All manifests there are, with when each was written, newest first.
+    /// Lists all manifests with their write times, newest first.
     pub(super) async fn manifests(&self) -> Result<Vec<(WalSeq, Timestamp)>> {
         let prefix = path::manifest_prefix(self.id());
         let listed = self.shared.bucket.list(&prefix, None, None).await?;
@@ -34,7 +34,7 @@ impl Namespace {
         Ok(listed.into_iter().filter_map(manifest).collect())
     }
 
-    /// Which of these manifests stay for the history.
+    /// Returns the listed manifests that history retention keeps.
     pub(super) async fn retained(&self, listed: &[(WalSeq, Timestamp)]) -> Result<Vec<WalSeq>> {
         let history_ms = self.shared.options.history_ms;
         let now = match history_ms {
@@ -44,7 +44,7 @@ impl Namespace {
         Ok(truncate::retained(listed, now, history_ms))
     }
 
-    /// The state of a manifest; `None` where it is gone or damaged.
+    /// Loads a manifest. Returns `None` if it is missing or corrupt.
     pub(super) async fn readable(&self, seq: WalSeq) -> Result<Option<State>> {
         match manifest::load_at(&*self.shared.bucket, self.id(), seq).await {
             Err(error) if error.kind() == ErrorKind::Corrupted => {
@@ -55,7 +55,7 @@ impl Namespace {
         }
     }
 
-    /// Deletes those of some manifests that an applied truncation has given up.
+    /// Deletes the manifests in `seqs` that an applied truncation has released.
     pub(super) async fn delete_manifests(&self, seqs: impl Iterator<Item = WalSeq>) -> Result<()> {
         let state = Arc::clone(&self.view().state);
         for seq in seqs.filter(|seq| state.has_given_up(*seq)) {
@@ -65,13 +65,13 @@ impl Namespace {
         Ok(())
     }
 
-    /// Tells of an object that is none of ours: it stays, and the others go all the same.
+    /// Logs and skips an unrecognized object, so that it does not block cleanup.
     pub(super) fn passed_over<T>(&self, error: &Error) -> Option<T> {
         tracing::warn!(namespace = %self.name, error = %error.chain(), "object is passed over");
         None
     }
 
-    /// The store's own clock, or this node's where the store has none.
+    /// The store's time, or this node's if the store has no clock.
     pub(super) async fn store_time_or_own(&self) -> Result<Timestamp> {
         self.shared.store_time_or_own().await
     }
@@ -83,7 +83,7 @@ impl Namespace {
 }
 
 impl Shared {
-    /// The store's own clock, or this node's where the store has none: then both are of one machine.
+    /// The store's time, or this node's if the store has no clock, in which case they share a machine.
     pub(super) async fn store_time_or_own(&self) -> Result<Timestamp> {
         let told = self.store_time().await?;
         Ok(told.unwrap_or_else(|| self.clock.now()))

@@ -1,6 +1,6 @@
 //! The engine: namespaces that can be written, queried, listed, dropped.
 //!
-//! Owns: the write arrow (`write/mod.rs`), the read arrow (`read/mod.rs`), opening and naming.
+//! Owns: the write path (`write/mod.rs`), the read path (`read/mod.rs`), opening and naming.
 //! Must not know: HTTP, JSON, status codes. Read `Engine` first.
 
 mod admission;
@@ -96,16 +96,16 @@ use registry::Registry;
 use repair::Rebuilt;
 use writable::Writable;
 
-/// The share of the memory for tails that states of the past may take besides.
+/// Divisor of the tail memory budget that sets the additional budget for historical states.
 const PAST_SHARE: u64 = 8;
 
-/// Segments that are opened ahead of a query, which may pass over those it does not need.
+/// Maximum segments prefetched for a query, which may not need them all.
 const SEGMENTS_AHEAD_MAX: usize = 64;
 
-/// Segments that are read at once: more than there mostly are, since the others wait as long as all of the first take.
+/// Segments read concurrently. Above the usual segment count, so that none has to queue.
 const SEGMENTS_AT_ONCE: usize = 32;
 
-/// How often a name may be dropped and created again under one request.
+/// Attempts per request when the name is concurrently dropped and recreated.
 const TRIES_MAX: u32 = 4;
 
 /// Hashes of a request's `Idempotency-Key` and of its body.
@@ -117,12 +117,12 @@ pub struct IdempotencyKey {
     pub body: u128,
 }
 
-/// The world an engine lives in.
+/// The external dependencies of an engine.
 #[derive(Debug, Clone)]
 pub struct World {
     /// The store.
     pub bucket: Arc<dyn Bucket>,
-    /// A local disk that keeps what was read of segments.
+    /// The local disk cache for segment data.
     pub disk: Option<Arc<dyn Disk>>,
     /// Time.
     pub clock: Arc<dyn Clock>,
@@ -130,11 +130,11 @@ pub struct World {
     pub entropy: Arc<dyn Entropy>,
     /// CPU threads.
     pub compute: Arc<ComputePool>,
-    /// Where numbers go.
+    /// The metrics registry.
     pub metrics: Arc<Metrics>,
 }
 
-/// What every namespace of an engine shares.
+/// State shared by all namespaces of an engine.
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) bucket: Arc<dyn Bucket>,
@@ -144,34 +144,34 @@ pub(crate) struct Shared {
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) tasks: Tasks,
     pub(crate) writable: Writable,
-    /// Namespaces that others must learn of.
+    /// Dirty namespaces to announce to other nodes.
     pub(crate) dirty: DirtyNotes,
     pub(crate) quarantine: Quarantine,
     pub(crate) unreadable: Unreadable,
     pub(crate) options: EngineOptions,
     /// Memory for the runs of bulk loads.
     bulk: MemoryBudget,
-    /// Turns of queries.
+    /// Query permits.
     admission: Admission,
-    /// States of the past that answers have further pages of.
+    /// Historical views kept for pagination.
     past: PastViews,
-    /// The turn to build indexes.
+    /// The node-wide index build permit.
     index_builds: Semaphore,
-    /// The turn to merge segments.
+    /// The node-wide merge permit.
     compactions: Semaphore,
-    /// The turn to collect garbage.
+    /// The node-wide garbage collection permit.
     collections: Semaphore,
-    /// Which searches are measured.
+    /// The sampler that selects searches for recall measurement.
     recall_sample: Arc<RecallSample>,
-    /// What they tell of segments.
+    /// Measured recall by segment.
     recall_floor: Arc<RecallFloor>,
-    /// Whether what is left of dropped namespaces is being removed.
+    /// Whether the reaper is running.
     reaping: AtomicBool,
-    /// Namespaces that are being brought into the cache.
+    /// Cache warm-up passes.
     warming: warm::Passes,
     /// Blocks of segments.
     pub(crate) cache: Arc<BlockCache>,
-    /// Triggered once the node drains: nothing new is begun in the background then.
+    /// Triggered when the node drains. No background work starts after that.
     pub(crate) shutdown: Shutdown,
 }
 
@@ -196,8 +196,7 @@ impl Shared {
         )
     }
 
-    /// Opens the segments of a state for those who will read them, as long as there are few; whatever fails is theirs to find
-    /// out. Cancel safe.
+    /// Prefetches the footers of up to `SEGMENTS_AHEAD_MAX` segments. Errors are left to later reads. Cancel safe.
     pub(crate) async fn open_segments(&self, state: &State) {
         let segments = state.segments.iter().take(SEGMENTS_AHEAD_MAX);
         let readers = segments.map(|segment| self.reader(segment));
@@ -207,9 +206,9 @@ impl Shared {
             .await;
     }
 
-    /// Reads a small object that the state refers to and decodes it; what is damaged is read once more.
+    /// Reads and decodes a small referenced object, rereading it once if corrupt.
     ///
-    /// Errors: `Corrupted`; `Unavailable` with code `object_missing` where it is gone, or of the store.
+    /// Errors: `Corrupted`; `Unavailable` from the store, or with code `object_missing`.
     pub(crate) async fn read_whole<T: Send>(
         &self,
         file: &ObjectRef,
@@ -245,7 +244,7 @@ pub struct Engine {
 }
 
 impl Engine {
-    /// Makes an engine; it asks the store nothing until it is used.
+    /// Creates an engine. Makes no store requests.
     pub fn new(world: World, options: EngineOptions) -> Self {
         let bucket = world.bucket;
         let cache_metrics = world.metrics.cache.clone();
@@ -314,15 +313,15 @@ impl Engine {
         Err(restless(name))
     }
 
-    /// Has a namespace flushed within seconds, for a client that waits until its index is up to date; does nothing
-    /// where it is not open here.
+    /// Schedules a flush within seconds for a client waiting for an up-to-date index. Does nothing if the namespace is not
+    /// open on this node.
     pub fn bring_up_to_date(&self, name: &NamespaceName) {
         if let Some(namespace) = self.registry.get(name) {
             namespace.flush_for_a_watcher();
         }
     }
 
-    /// Changes the schema alone and gives the whole of it. Errors: as `write`, and `NotFound`.
+    /// Updates only the schema and returns it in full. Errors: as `write`, and `NotFound`.
     pub async fn update_schema(
         &self,
         name: &NamespaceName,
@@ -336,8 +335,8 @@ impl Engine {
         Ok(self.describe(name).await?.schema)
     }
 
-    /// Changes settings and gives the sequence from which they stand: no write that is acknowledged at a later
-    /// one was evaluated under others.
+    /// Changes settings and returns the seq at which they take effect. Every write acknowledged at a later seq was
+    /// evaluated under them.
     ///
     /// Errors: `NotFound`, `Unavailable`, `OutcomeUnknown`. Cancel safe: the change may still happen.
     pub async fn configure(&self, name: &NamespaceName, change: SettingsChange) -> Result<WalSeq> {
@@ -366,8 +365,8 @@ impl Engine {
         self.shared.noted(page)
     }
 
-    /// Does work that goes on although its caller goes away. Errors: the work's own; `OutcomeUnknown` where it
-    /// did not end.
+    /// Runs `work` on a task that survives cancellation of the caller. Errors: those of `work`; `OutcomeUnknown` if it did
+    /// not finish.
     async fn on_a_task<T: Send + 'static>(
         &self,
         work: impl Future<Output = Result<T>> + Send + 'static,
@@ -375,7 +374,7 @@ impl Engine {
         let (sender, receiver) = tokio::sync::oneshot::channel();
         let work = Span::current().scope(work);
         self.shared.tasks.spawn(async move {
-            // Nobody waits for it if the caller has gone.
+            // The caller may have been cancelled.
             let _ = sender.send(work.await);
         });
         let done = receiver
@@ -384,24 +383,23 @@ impl Engine {
         self.shared.noted(done)
     }
 
-    /// Moves all that was acknowledged before this call into segments, and waits for it.
+    /// Flushes all writes acknowledged before this call and waits for completion.
     ///
-    /// Errors: `NotFound`, `Unavailable`, `OutcomeUnknown`; no document is lost in any case. Cancel safe:
-    /// a flush that has begun goes on.
+    /// Errors: `NotFound`, `Unavailable`, `OutcomeUnknown`; no documents are lost. Cancel safe: a started flush continues.
     pub async fn flush(&self, name: &NamespaceName) -> Result<Flushed> {
         let namespace = self.find(name).await?;
         self.on_a_task(async move { namespace.flush().await }).await
     }
 
-    /// Builds an index file of a namespace again, by its key, where it is damaged and the newest state refers to it; whether
-    /// it did. Errors: `Corrupted` naming documents that are damaged too, `NotFound`, `Unavailable`, `OutcomeUnknown`.
+    /// Rebuilds the index file at key `index` if it is corrupt and still referenced. Returns whether it did. Errors:
+    /// `Corrupted` if the documents are corrupt too, `NotFound`, `Unavailable`, `OutcomeUnknown`.
     pub async fn rebuild_index(&self, name: &NamespaceName, index: &str) -> Result<bool> {
         let (namespace, index) = (self.find(name).await?, index.to_owned());
         let rebuilt = async move { namespace.rebuild_index(&index).await };
         Ok(self.on_a_task(rebuilt).await? == Rebuilt::Done)
     }
 
-    /// Sums all documents of a namespace, which reads all of them: no flush and no merge changes the sum. Errors: as `query`.
+    /// Checksums all documents with a full scan. Flushes and merges preserve the sum. Errors: as `query`.
     pub async fn row_sum(&self, name: &NamespaceName) -> Result<(WalSeq, RowSum)> {
         let namespace = self.find(name).await?;
         let view = namespace.view_at(Consistency::Strong).await?;
@@ -412,8 +410,8 @@ impl Engine {
         Ok((view.seq, self.shared.noted(summed)?))
     }
 
-    /// Writes the manifest of a namespace's newest state, and with it the copies that save time. Errors: `NotFound`,
-    /// `Unavailable`; `Corrupted` where the state cannot be read. Cancel safe: it may still be written.
+    /// Writes the newest state's manifest and its advisory copies. Errors: `NotFound`, `Unavailable`; `Corrupted` if the
+    /// state is unreadable. Cancel safe: it may still be written.
     pub async fn write_manifest(&self, name: &NamespaceName) -> Result<()> {
         let namespace = self.find(name).await?;
         let view = namespace.view_at(Consistency::Strong).await?;
@@ -431,28 +429,27 @@ impl Engine {
         }
     }
 
-    /// Deletes what nothing refers to any more in a namespace, or with `dry_run` only tells of it.
+    /// Deletes a namespace's unreferenced objects, or only reports them with `dry_run`.
     ///
-    /// Errors: `NotFound`, `Unavailable`; `Corrupted` naming a manifest that cannot be read. Nothing that is needed is
-    /// deleted in any case. Cancel safe: a pass that has begun goes on.
+    /// Errors: `NotFound`, `Unavailable`; `Corrupted` naming an unreadable manifest. Live objects are never deleted. Cancel
+    /// safe: a started pass continues.
     pub async fn collect(&self, name: &NamespaceName, dry_run: bool) -> Result<Collected> {
         let namespace = self.find(name).await?;
         self.on_a_task(async move { namespace.collect(dry_run).await })
             .await
     }
 
-    /// Whether it takes requests: not while it drains.
+    /// Whether the engine accepts requests. False while draining.
     pub fn ready(&self) -> bool {
         !self.shared.shutdown.is_triggered()
     }
 
-    /// Makes `ready` false, so that load balancers send no more.
+    /// Sets `ready` to false, so that load balancers stop sending requests.
     pub fn drain(&self) {
         self.shared.shutdown.trigger();
     }
 
-    /// Drains, then waits for commits and background work that have begun; call it after the edges have
-    /// stopped.
+    /// Drains, then waits for in-flight commits and background work. Call it after the API layers have stopped.
     pub async fn finish(&self) {
         self.drain();
         self.shared.tasks.join_all().await;
@@ -464,7 +461,7 @@ impl Engine {
     }
 }
 
-/// Whether a write makes the namespace where there is none: it brings documents, or says so.
+/// Whether a write creates a missing namespace: if it says so, or by default if it has documents.
 fn creates(batch: &WriteBatch) -> bool {
     batch.create_namespace.unwrap_or(!batch.upserts.is_empty())
 }

@@ -1,4 +1,4 @@
-//! Names: a dense list of records per name says which incarnation it means, or none.
+//! Name resolution: each name has a dense sequence of records that binds it to an incarnation, or to none.
 
 use bytes::Bytes;
 
@@ -13,29 +13,29 @@ use crate::types::{NamespaceId, NamespaceName};
 
 use super::describe::NamespacePage;
 
-/// Keys asked for in one listing request.
+/// Keys per list request.
 const KEYS_A_REQUEST: usize = 1_000;
 
-/// Meaning of a name.
+/// The result of resolving a name.
 #[derive(Debug)]
 pub(crate) enum Meaning {
-    /// Nothing; record `next` would give it a meaning.
+    /// The name is unbound. Record `next` would bind it.
     Nothing {
         /// Number of the record to create.
         next: u64,
     },
-    /// An incarnation.
+    /// The name is bound to an incarnation.
     Live {
-        /// Which.
+        /// The incarnation's id.
         id: NamespaceId,
-        /// Number of the record that says so.
+        /// Number of the binding record.
         record: u64,
-        /// Whether that record is one of an undelete.
+        /// Whether an undelete wrote that record.
         restores: bool,
     },
 }
 
-/// Finds out what a name means: one LIST and the hint beside it, then the record that counts.
+/// Resolves a name: one LIST concurrent with the hint read, then a read of the newest record.
 ///
 /// Errors: `Unavailable`; `Corrupted` if the records are not dense or not readable.
 pub(crate) async fn resolve(bucket: &dyn Bucket, name: &NamespaceName) -> Result<Meaning> {
@@ -68,7 +68,7 @@ pub(crate) async fn look(bucket: &dyn Bucket, name: &NamespaceName) -> Result<(u
         ));
     }
     let newest = newest_record(name, &listed)?;
-    // The hint is advisory: one that cannot be read is no hint.
+    // The hint is advisory, so ignore an unreadable one.
     let hint = hint.ok().and_then(GetOutcome::found).and_then(|found| {
         let hint: Hint = record::decode(&hint_key, &found.bytes).ok()?;
         invariant::check(&hint.state, None).ok()?;
@@ -77,7 +77,7 @@ pub(crate) async fn look(bucket: &dyn Bucket, name: &NamespaceName) -> Result<(u
     Ok((newest, hint))
 }
 
-/// Finds out what a name means by its newest record; `hinted` is the incarnation that its hint tells of. Errors: as `resolve`.
+/// Resolves a name from its newest record. `hinted` is the incarnation in its hint. Errors: as `resolve`.
 pub(crate) async fn means(
     bucket: &dyn Bucket,
     name: &NamespaceName,
@@ -100,7 +100,7 @@ pub(crate) async fn means(
     match found {
         NameRecord::Created { namespace: id } | NameRecord::Restored { namespace: id } => {
             if hinted.is_some_and(|hinted| hinted != id) {
-                // The hint of an incarnation before, or a record that belongs to another name.
+                // Either the hint is from an earlier incarnation, or the record belongs to another name.
                 born_as(bucket, id, name, &key).await?;
             }
             Ok(Meaning::Live {
@@ -116,7 +116,7 @@ pub(crate) async fn means(
     }
 }
 
-/// Checks that an incarnation was born under the name whose record `key` names it.
+/// Checks that the incarnation in record `key` was created under `name`.
 async fn born_as(
     bucket: &dyn Bucket,
     id: NamespaceId,
@@ -135,7 +135,7 @@ async fn born_as(
     }
 }
 
-/// The highest record number of a listing; 0 for none. Records are dense: a gap is damage.
+/// Returns the highest record number in a listing, or 0. Records are dense, so a gap is corruption.
 pub(crate) fn newest_record(name: &NamespaceName, listed: &[Listed]) -> Result<u64> {
     let mut newest = 0;
     for object in listed {
@@ -153,7 +153,7 @@ pub(crate) fn newest_record(name: &NamespaceName, listed: &[Listed]) -> Result<u
     Ok(newest)
 }
 
-/// The incarnation that record `k`, which drops one, speaks of. Errors: `Unavailable`; `Corrupted`.
+/// Returns the incarnation that record `k` drops. Errors: `Unavailable`; `Corrupted`.
 pub(crate) async fn dropped_by(
     bucket: &dyn Bucket,
     name: &NamespaceName,
@@ -176,7 +176,7 @@ pub(crate) async fn dropped_by(
     }
 }
 
-/// Puts record `k` of a name. `Ours`: the name means what the record says.
+/// Creates record `k` of a name. `Ours` means that the record took effect.
 pub(crate) async fn put_record(
     bucket: &dyn Bucket,
     name: &NamespaceName,
@@ -191,19 +191,19 @@ pub(crate) async fn put_record(
     }
     let resolved = create_once(bucket, &key, bytes.clone()).await;
     match creating.after().await {
-        // Its answer is lost: the second create meets the first.
+        // Simulate a lost response: the retry finds the first create.
         Some(_) => create_once(bucket, &key, bytes).await,
         None => resolved,
     }
 }
 
-/// Writes a record over its damaged bytes.
+/// Overwrites a corrupt record.
 pub(crate) async fn put_back(bucket: &dyn Bucket, key: &str, entry: &NameRecord) -> Result<()> {
     let bytes = Bytes::from(record::encode(entry));
     Ok(bucket.put(key, bytes).await?)
 }
 
-/// Names whose newest record is odd, in order. Errors: `Unavailable`; `Corrupted` for a strange key.
+/// Lists names whose newest record is odd, in order. Errors: `Unavailable`; `Corrupted` for a malformed key.
 pub(crate) async fn list(
     bucket: &dyn Bucket,
     prefix: &str,
@@ -214,7 +214,7 @@ pub(crate) async fn list(
     // Sorts after every record and the hint of that name.
     let mut start_after = after.map(|name| format!("{}~~", path::name_prefix(name)));
     let mut page = NamespacePage::default();
-    // The name whose keys are being read, and its newest record so far: a request may end inside it.
+    // The current name and its newest record so far. Its keys may span list requests.
     let mut current: Option<(NamespaceName, u64)> = None;
     loop {
         let listed = bucket
@@ -241,7 +241,7 @@ pub(crate) async fn list(
 }
 
 impl NamespacePage {
-    /// Takes a name whose records have all been seen; `true` if the page is full and there is more.
+    /// Adds a fully listed name if it is live. Returns `true` if the page is full and more names follow.
     fn close(&mut self, name: Option<(NamespaceName, u64)>, limit: usize) -> bool {
         let Some((name, newest)) = name else {
             return false;

@@ -1,5 +1,4 @@
-//! Repair of name records: the records beside one, or a log that lives, tell what it said, so that it is written again
-//! byte for byte.
+//! Repair of name records. A record is reconstructed byte for byte from its neighbours or from a live log.
 
 use super::name::{self, put_back};
 use super::reap::born_as;
@@ -11,10 +10,10 @@ use crate::lsm::state::Life;
 use crate::types::{NamespaceId, NamespaceName};
 
 impl Engine {
-    /// Writes a damaged name record again. Where only a log can tell what it said, the hint of the name leads there, or with
-    /// `search` a look at all namespaces: two requests for each.
+    /// Rewrites a corrupt name record. If that needs the live log, finds it through the name's hint, or with `search` by
+    /// scanning all namespaces at two requests each.
     ///
-    /// Errors: `Corrupted` where nothing tells what it said; `Unavailable`. Cancel safe.
+    /// Errors: `Corrupted` if the record cannot be reconstructed; `Unavailable`. Cancel safe.
     pub(super) async fn restore_name_record(&self, key: &str, search: bool) -> Result<()> {
         let (name, NameKey::Record(k)) = path::parse_name_key(key)? else {
             return Err(Error::corrupted(format!("object `{key}` is no record")));
@@ -27,7 +26,7 @@ impl Engine {
                 (true, None, _) => None,
                 (false, _, None) => self.living(&name, search).await?,
             };
-            // Deleted meanwhile: the record that says so tells more.
+            // Deleted meanwhile: retry with the new drop record.
             if namespace.is_none() && self.said(&name, k + 1).await? != after {
                 continue;
             }
@@ -47,7 +46,7 @@ impl Engine {
         .with_detail("object", key))
     }
 
-    /// The incarnation that record `k` of a name speaks of; `None` where there is none that can be read.
+    /// Returns the incarnation in record `k`, or `None` if the record is missing or unreadable.
     async fn said(&self, name: &NamespaceName, k: u64) -> Result<Option<NamespaceId>> {
         if k == 0 {
             return Ok(None);
@@ -62,7 +61,7 @@ impl Engine {
         }))
     }
 
-    /// The incarnation of a name whose log lives: the newest odd record means it.
+    /// Finds the name's incarnation with a live log, which is the one its newest odd record binds.
     async fn living(&self, name: &NamespaceName, search: bool) -> Result<Option<NamespaceId>> {
         let bucket = &*self.shared.bucket;
         let (_, hint) = name::look(bucket, name).await?;

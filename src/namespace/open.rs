@@ -17,23 +17,22 @@ use crate::wal::{Advanced, Proof, Wal};
 
 /// Slots read at once.
 const SLOTS_IN_FLIGHT: usize = 16;
-/// How often an open starts over when the log is truncated under it, or does not fit what it began with.
+/// Attempts to open a log that is concurrently truncated or does not match the base state.
 const TRIES_MAX: u32 = 8;
-/// However many slots there are.
+/// Sentinel for replaying to the end of the log.
 const NEWEST: WalSeq = WalSeq(u64::MAX);
 
-/// Opens a log at its newest state. `hinted`: a state of it, from the advisory hint; never trusted
-/// beyond what the anchor proves.
+/// Opens a log at its newest state. `hinted` is the state from the advisory hint, trusted only as far as the anchor proves it.
 ///
-/// A manifest that is damaged, or that the log does not fit twice, is passed over for its copy or an older one.
-/// Errors: `Unavailable`; `Corrupted` naming a damaged object. Cancel safe: nothing changes.
+/// Falls back to a copy or an older manifest if one is corrupt or twice fails to match the log. Errors: `Unavailable`;
+/// `Corrupted` naming the object. Cancel safe: nothing changes.
 pub(crate) async fn open_log(
     shared: &Arc<Shared>,
     wal: &Wal,
     hinted: Option<State>,
 ) -> Result<Log> {
     let (mut hinted, mut wanted) = (hinted, Wanted::ANY);
-    // The first damage of a manifest, and the manifest that the log did not fit last.
+    // The first manifest corruption, and the last manifest that did not match the log.
     let (mut damage, mut unfit): (Option<Error>, Option<WalSeq>) = (None, None);
     for _ in 0..TRIES_MAX {
         if let Some(state) = hinted.take() {
@@ -63,7 +62,7 @@ pub(crate) async fn open_log(
         match origin {
             None => {}
             Some(Origin::Head) => wanted.head = false,
-            // A truncation comes with newer manifests: where none has come, this one is wrong, or the log.
+            // A truncation would have left newer manifests, so this manifest or the log is wrong.
             Some(Origin::Manifest) if unfit == Some(seq) => {
                 let error = misfit(wal, seq, slot);
                 shared.note_damage(&error);
@@ -81,17 +80,16 @@ pub(crate) async fn open_log(
     }))
 }
 
-/// A log as it was at a state of the past.
+/// A log at a historical state.
 pub(crate) struct Past {
     pub(crate) log: Log,
-    /// Whether it was read from its first slot on, which only a log that was never truncated has: whether that is so must
-    /// be asked after this.
+    /// Whether replay began at the first slot. If so, the caller must then check that the log was never truncated.
     pub(crate) from_start: bool,
 }
 
-/// Opens a log as it was at a state of the past; `None` where the log does not reach back to it any more.
+/// Opens a log at a historical state. Returns `None` if that state is no longer retained.
 ///
-/// Errors: as of `open_log`. Cancel safe: nothing changes.
+/// Errors: as `open_log`. Cancel safe: nothing changes.
 pub(crate) async fn open_log_at(
     shared: &Arc<Shared>,
     wal: &Wal,
@@ -116,10 +114,10 @@ pub(crate) async fn open_log_at(
     })
 }
 
-/// What a log opened from a state came to.
+/// The outcome of opening a log from a base state.
 enum Opened {
     Is(Log),
-    /// The log was truncated under us, a hint was stale, or this slot is not the one that the state knows.
+    /// The log was truncated concurrently, a hint was stale, or this slot does not match the state.
     Unfit(SlotName),
 }
 
@@ -137,7 +135,7 @@ async fn open_from(wal: &Wal, base: State, until: WalSeq) -> Result<Opened> {
         Recalled::Is(log, below) => (*log, below),
         Recalled::Lacks(slot) => return Ok(Opened::Unfit(slot)),
     };
-    // Nothing after it means anything, and nothing before it need be there.
+    // A reaped state is final, and its slots may be gone.
     if log.state.life == Life::Reaped {
         return Ok(Opened::Is(log));
     }
@@ -165,29 +163,29 @@ async fn open_from(wal: &Wal, base: State, until: WalSeq) -> Result<Opened> {
     Ok(Opened::Is(log))
 }
 
-/// A log as a state knows it, with its tail.
+/// The outcome of loading a state's tail.
 pub(crate) enum Recalled {
-    /// Nothing proves yet that it is the newest; and that it ever was only if the slots below it hold.
+    /// The log, not yet proven current. It is valid only if the tail's anchor holds.
     Is(Box<Log>, Below),
-    /// The log does not have this slot of it any more.
+    /// This slot of the tail no longer exists.
     Lacks(SlotName),
 }
 
-/// The slots that the tail of a recalled log was read from.
+/// The anchor of the slots that a tail was loaded from.
 pub(crate) struct Below {
     oldest: Anchor,
     any: bool,
 }
 
 impl Below {
-    /// Whether they are of the log: the head of the newest block does not cover the blocks below it, that of the oldest one
-    /// read does. Asked after they were read.
+    /// Whether the slots belong to the log. Checks the oldest block read, since a head does not cover earlier blocks. Call
+    /// it after reading the slots.
     pub(crate) async fn hold(&self, wal: &Wal) -> Result<bool> {
         Ok(!self.any || wal.anchor_holds(self.oldest).await?)
     }
 }
 
-/// Reads the tail of a state. Errors: `Unavailable`; `Corrupted` naming a damaged slot. Cancel safe.
+/// Reads the tail of a state. Errors: `Unavailable`; `Corrupted` naming the slot. Cancel safe.
 pub(crate) async fn recall(wal: &Wal, base: State) -> Result<Recalled> {
     let oldest = base.tail_anchor();
     let slots = match base.life {
@@ -208,7 +206,7 @@ pub(crate) async fn recall(wal: &Wal, base: State) -> Result<Recalled> {
     Ok(Recalled::Is(Box::new(log), Below { oldest, any }))
 }
 
-/// The slot of an anchor; `next` where it has none.
+/// The slot of an anchor, or `next` if it has none.
 fn anchored(anchor: Anchor, next: SlotName) -> SlotName {
     match anchor {
         Anchor::Head { slot, .. } => slot,
@@ -216,17 +214,17 @@ fn anchored(anchor: Anchor, next: SlotName) -> SlotName {
     }
 }
 
-/// The slots of the tail that a state knows.
+/// The tail slots that a state covers.
 enum Known {
     All(Vec<(Slot, Applied)>),
-    /// This one is gone.
+    /// This slot is missing.
     Lacks(SlotName),
 }
 
-/// Reads the slots of the tail that the state already knows.
+/// Reads the tail slots that the state already covers.
 async fn read_known(wal: &Wal, base: &State) -> Result<Known> {
     let seqs = base.flushed_seq.0 + 1..=base.seq.0;
-    // The rules of states say that each has a place.
+    // State invariants guarantee a slot for each seq.
     let slots = seqs.map(|seq| base.slot_of(WalSeq(seq)).ok_or(base.next_slot()));
     let read: Vec<std::result::Result<Slot, SlotName>> = stream::iter(slots)
         .map(|slot| async move {
@@ -244,7 +242,7 @@ async fn read_known(wal: &Wal, base: &State) -> Result<Known> {
         Ok(slots) => Known::All(
             slots
                 .into_iter()
-                // Only writes have rows, and no correct writer puts one where it means nothing.
+                // Only writes have rows, and a correct writer never appends one that has no effect.
                 .filter(|slot| matches!(slot.entry, Entry::Write(_)))
                 .map(|slot| (slot, Applied::Effective))
                 .collect(),

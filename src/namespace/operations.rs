@@ -1,7 +1,7 @@
-//! Long work that its caller may leave, and ask about again.
+//! Long-running operations that a client can start and poll.
 //!
-//! An operation is known to the node that runs it, while that runs and for a while after. What it does is in the log as
-//! any work is: a node that dies loses the answer, not the work.
+//! Only the node running an operation tracks it, until a while after it ends. Its effects are in the log, so a crash loses
+//! the result but not the work.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -15,54 +15,54 @@ use super::{Compacted, Engine};
 use crate::error::{Error, ErrorKind, Result};
 use crate::types::{NamespaceName, Timestamp};
 
-/// Operations that a node remembers; of more, the oldest that have ended are forgotten.
+/// Operations tracked per node. Beyond this, the oldest finished ones are evicted.
 const REMEMBERED_MAX: usize = 256;
 
-/// What came of an operation, and when it ended.
+/// The outcome and end time of an operation.
 #[derive(Debug)]
 pub struct Ended {
-    /// By this node's clock.
+    /// End time, by this node's clock.
     pub at: Timestamp,
-    /// What came of it. Errors: the work's own; `OutcomeUnknown` where it did not come to an end.
+    /// The result. Errors: those of the work; `OutcomeUnknown` if it did not finish.
     pub outcome: Result<Compacted>,
 }
 
-/// A merge that somebody asked for.
+/// A manually requested merge.
 #[derive(Debug)]
 pub struct Operation {
     id: u128,
     namespace: NamespaceName,
-    /// When it began, by this node's clock.
+    /// Start time, by this node's clock.
     pub began_at: Timestamp,
     ended: Shared<BoxFuture<'static, Arc<Ended>>>,
 }
 
 impl Operation {
-    /// Its name: 32 hexadecimal digits.
+    /// The operation's id as 32 hexadecimal digits.
     pub fn token(&self) -> String {
         format!("{:032x}", self.id)
     }
 
-    /// Waits until it has ended, well or not. Cancel safe.
+    /// Waits until the operation succeeds or fails. Cancel safe.
     pub async fn ended(&self) -> Arc<Ended> {
         self.ended.clone().await
     }
 
-    /// What `ended` gives, where that needs no wait.
+    /// Returns the outcome without waiting, if there is one.
     pub fn has_ended(&self) -> Option<Arc<Ended>> {
         self.ended.clone().now_or_never()
     }
 }
 
-/// What the work of an operation tells when it is done.
+/// The sender of an operation's outcome.
 type Teller = oneshot::Sender<Ended>;
 
-/// The operations that this node knows, oldest first.
+/// The operations that this node tracks, oldest first.
 #[derive(Debug, Default)]
 pub(super) struct Operations(Mutex<VecDeque<Arc<Operation>>>);
 
 impl Operations {
-    /// Begins one. Errors: `Unavailable` where too many run.
+    /// Registers an operation. Errors: `Unavailable` if too many are running.
     fn begin(
         &self,
         namespace: &NamespaceName,
@@ -107,11 +107,11 @@ impl Operations {
 }
 
 impl Engine {
-    /// Merges segments and lets rows go that are gone: what is due, or with all that was acknowledged before this call
-    /// as much as there is; and waits for it.
+    /// Merges segments, removes deleted rows and waits for completion. With `if_needed`, runs only due merges; otherwise
+    /// fully compacts all writes acknowledged before this call.
     ///
-    /// Errors: `NotFound`, `Unavailable`, `OutcomeUnknown`; `Corrupted` naming a damaged object; no document is lost in any
-    /// case. Cancel safe: a merge that has begun goes on.
+    /// Errors: `NotFound`, `Unavailable`, `OutcomeUnknown`; `Corrupted` naming the object; no documents are lost. Cancel
+    /// safe: a started merge continues.
     pub async fn compact(&self, name: &NamespaceName, if_needed: bool) -> Result<Compacted> {
         let operation = self.begin_compaction(name, if_needed).await?;
         match &operation.ended().await.outcome {
@@ -120,7 +120,7 @@ impl Engine {
         }
     }
 
-    /// As `compact`, and waits for nothing but the namespace. Errors: `NotFound`, `Unavailable`.
+    /// Like `compact`, but returns once the namespace is open. Errors: `NotFound`, `Unavailable`.
     pub async fn begin_compaction(
         &self,
         name: &NamespaceName,
@@ -133,13 +133,13 @@ impl Engine {
         self.shared.tasks.spawn(async move {
             let outcome = shared.noted(namespace.compact(if_needed).await);
             let at = shared.clock.now();
-            // Nobody may have waited for it.
+            // The receiver may have been dropped.
             let _ = teller.send(Ended { at, outcome });
         });
         Ok(operation)
     }
 
-    /// Finds an operation that this node began on a namespace. Errors: `NotFound`, also where it is forgotten.
+    /// Finds an operation that this node started on a namespace. Errors: `NotFound`, also after eviction.
     pub fn operation(&self, name: &NamespaceName, token: &str) -> Result<Arc<Operation>> {
         self.operations.find(name, token).ok_or_else(|| {
             Error::new(

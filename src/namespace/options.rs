@@ -1,72 +1,72 @@
-//! What an engine may be told, and how much one write may change.
+//! Engine options and per-write limits.
 
 use crate::lsm::{Link, Policy, Rotation};
 use crate::types::settings::Merging;
 use crate::types::{NamespaceSchema, limits};
 use crate::wal::WalOptions;
 
-/// What an engine may be told.
+/// The configuration of an engine.
 #[derive(Debug, Clone)]
 pub struct EngineOptions {
-    /// Check the anchor of every commit and probe, also where the store's clock would allow to skip it.
+    /// Whether to check the anchor of every commit and probe, even when the store's clock allows skipping it.
     pub always_check_anchor: bool,
-    /// Newest format level that logs begin to be written in; one that is newer already stays so.
+    /// The format level to write. A log already at a newer level keeps it.
     pub format_level: u16,
-    /// Tail memory of one namespace from which writes are slowed down, bytes.
+    /// Tail memory per namespace at which writes are throttled, in bytes.
     pub tail_slow_bytes: u64,
-    /// Tail memory of one namespace from which writes are refused, bytes.
+    /// Tail memory per namespace at which writes are rejected, in bytes.
     pub tail_max_bytes: u64,
-    /// Tail memory of all namespaces from which idle ones are closed, bytes.
+    /// Total tail memory above which idle namespaces are closed, in bytes.
     pub node_tail_bytes: u64,
-    /// Tail memory of one namespace from which it is flushed, bytes.
+    /// Tail memory per namespace that triggers a flush, in bytes.
     pub flush_bytes: u64,
     /// Memory for the segments that bulk loads buffer and write, bytes.
     pub bulk_bytes: u64,
-    /// Slots after the last flush from which a namespace is flushed; 0: by the kind of the store.
+    /// Number of unflushed slots that triggers a flush. 0 selects a default for the kind of store.
     pub flush_slots: u64,
-    /// How long after a write a namespace is flushed at the latest, milliseconds.
+    /// Maximum delay between a write and its flush, in milliseconds.
     pub flush_age_ms: u64,
-    /// When blocks of the logs of namespaces that this engine creates close.
+    /// Log block rotation for namespaces that this engine creates.
     pub rotation: Rotation,
-    /// Newest blocks of a log that stay although they are flushed: nodes that lag catch up by them.
+    /// Newest log blocks retained after a flush, so that lagging nodes can catch up.
     pub keep_blocks: u64,
-    /// How long states of the past can be had, milliseconds.
+    /// Retention of historical states, in milliseconds.
     pub history_ms: u64,
-    /// How long another node's claim to flush is respected at first, milliseconds of this node's clock. A
-    /// wrong guess wastes that node's work, nothing else.
+    /// Initial timeout of another node's claim, in milliseconds on this node's clock. Too short a timeout only wastes that
+    /// node's work.
     pub claim_patience_ms: u64,
-    /// When segments are merged.
+    /// Compaction settings.
     pub compaction: Compaction,
-    /// When what nothing refers to is deleted.
+    /// Garbage collection settings.
     pub gc: GarbageCollection,
-    /// Open namespaces from which idle ones are closed.
+    /// Number of open namespaces at which idle ones are closed.
     pub open_namespaces_max: usize,
     /// Memory for blocks and footers of segments, bytes.
     pub cache_bytes: u64,
-    /// Queries that run at once.
+    /// Maximum concurrent queries.
     pub max_concurrent_queries: usize,
     /// Memory for the columns and documents that queries read, bytes.
     pub query_bytes: u64,
-    /// Longest wait of a query for its turn, milliseconds.
+    /// Maximum wait for a query permit, in milliseconds.
     pub query_queue_ms: u64,
-    /// What one write may change.
+    /// Per-write limits.
     pub write_limits: WriteLimits,
     /// Whether requests are counted by namespace.
     pub per_namespace_metrics: bool,
 }
 
 impl EngineOptions {
-    /// Whether logs tell with which API keys documents were sent.
+    /// Whether the log records the API key of each write.
     pub(super) fn names_authors(&self) -> bool {
         self.is_linking()
     }
 
-    /// Whether no older version is to read what is written.
+    /// Whether writes may use a format that older versions cannot read.
     fn is_linking(&self) -> bool {
         self.format_level >= Link::LEVEL
     }
 
-    /// The schema of documents in segments: with their log positions, unless older versions are to read them.
+    /// The schema stored in segments. Includes log positions unless older versions must read them.
     pub(super) fn stored(&self, schema: &NamespaceSchema) -> NamespaceSchema {
         match self.is_linking() {
             true => schema.with_seq(),
@@ -74,7 +74,7 @@ impl EngineOptions {
         }
     }
 
-    /// How logs are written.
+    /// The log writer's options.
     pub(super) fn wal(&self) -> WalOptions {
         WalOptions {
             always_check_anchor: self.always_check_anchor,
@@ -83,19 +83,19 @@ impl EngineOptions {
     }
 }
 
-/// When segments are merged.
+/// Compaction settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Compaction {
-    /// Whether this node merges without being asked.
+    /// Whether this node merges automatically.
     pub enabled: bool,
-    /// Which segments.
+    /// The policy that selects segments.
     pub policy: Policy,
-    /// Most bytes that merges of this node read and write a second; 0 for as many as they can.
+    /// Rate limit for this node's merge reads and writes. 0 means unlimited.
     pub bytes_per_second: u64,
 }
 
 impl Compaction {
-    /// What it is for a namespace with these settings.
+    /// Applies a namespace's overrides.
     pub fn of(self, merging: &Merging) -> Self {
         let Merging {
             enabled,
@@ -105,7 +105,7 @@ impl Compaction {
         } = *merging;
         let policy = self.policy;
         Self {
-            // A server that is not to merge does not, whatever the namespace wants.
+            // A namespace cannot enable merging on a server that disables it.
             enabled: self.enabled && enabled.unwrap_or(true),
             policy: Policy {
                 max_segments: max_segments.map_or(policy.max_segments, |most| most as usize),
@@ -128,17 +128,17 @@ impl Default for Compaction {
     }
 }
 
-/// When what nothing refers to is deleted.
+/// Garbage collection settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct GarbageCollection {
-    /// Whether this node does so without being asked.
+    /// Whether this node collects automatically.
     pub enabled: bool,
-    /// How long after something was replaced, and between two passes, milliseconds.
+    /// Delay after objects are replaced, and between passes, in milliseconds.
     pub interval_ms: u64,
-    /// How long a claim may stand without a file of its being written, by the store's clock, milliseconds. A wrong
-    /// guess wastes its worker's work, nothing else.
+    /// Time without an upload after which a claim is aborted, in milliseconds on the store's clock. Too short a time only
+    /// wastes the claimed work.
     pub claim_grace_ms: u64,
-    /// How long a dropped namespace can be had back, by the store's clock, milliseconds.
+    /// The undelete period, in milliseconds on the store's clock.
     pub undelete_grace_ms: u64,
 }
 
@@ -153,15 +153,14 @@ impl Default for GarbageCollection {
     }
 }
 
-/// How much one write may change of what is stored. Only tests set it lower.
+/// Limits on the stored data that one write may change. Only tests lower them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct WriteLimits {
-    /// Most rows that one `delete_by_filter` deletes.
+    /// Maximum rows per `delete_by_filter`.
     pub delete_by_filter_rows: usize,
-    /// Most rows that one `patch_by_filter` patches.
+    /// Maximum rows per `patch_by_filter`.
     pub patch_by_filter_rows: usize,
-    /// Most bytes of stored documents that a group patches or looks at, and of what one by-filter write
-    /// changes.
+    /// Maximum bytes of stored documents that a group patches or reads, or that one by-filter write changes.
     pub stored_bytes: u64,
 }
 

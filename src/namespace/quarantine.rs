@@ -1,6 +1,6 @@
-//! Quarantine markers: that an object was found damaged is written down once, beside the request that met it.
+//! Quarantine markers: each corrupt object is recorded once, off the request path.
 //!
-//! Nothing waits for a marker and nothing is decided by one. They tell people, and `fsck`, what servers met.
+//! Markers are advisory and block nothing. They only inform operators and `fsck`.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -17,31 +17,31 @@ use crate::lsm::entry::Id16;
 use crate::store::CreateOutcome;
 use crate::types::NamespaceName;
 
-/// Damaged objects that a server remembers: beyond it they are only logged.
+/// Maximum corrupt objects tracked per server. Further ones are not marked.
 const KNOWN_MAX: usize = 1_024;
-/// How long an object is not marked again: its marker may have been removed after it was restored.
+/// Delay before an object is marked again. Its marker may have been removed after a restore.
 const AGAIN_MS: u64 = 10 * 60 * 1_000;
-/// How long after a marker that could not be written the next try is made.
+/// Retry delay after a failed marker write.
 const RETRY_MS: u64 = 10 * 1_000;
-/// Characters of a text in a marker.
+/// Maximum characters per text field of a marker.
 const TEXT_MAX: usize = 1_024;
 
-/// The objects that this server found damaged.
+/// The objects that this server found corrupt.
 #[derive(Debug, Default)]
 pub(crate) struct Quarantine {
-    /// From when on each is marked again, monotonic milliseconds.
+    /// Earliest time to mark each object again, in monotonic milliseconds.
     known: Mutex<BTreeMap<String, u64>>,
-    /// Tells this server's markers from others'.
+    /// A random id that identifies this server's markers.
     node: OnceLock<u128>,
 }
 
 impl Quarantine {
-    /// How many objects this server found damaged since it started.
+    /// Number of objects this server found corrupt since startup.
     pub(crate) fn objects(&self) -> u64 {
         self.known.lock().len() as u64
     }
 
-    /// Whether an object is to be marked now; whether it is new.
+    /// Returns `Some(is_new)` if the object should be marked.
     fn begin(&self, object: &str, now_ms: u64) -> Option<bool> {
         let mut known = self.known.lock();
         let full = known.len() >= KNOWN_MAX;
@@ -66,17 +66,17 @@ impl Quarantine {
     }
 }
 
-/// Namespaces that this server could not read when it was last asked for them, with the object that stood in the way.
+/// Namespaces whose last read on this server failed, each with the offending object.
 #[derive(Debug, Default)]
 pub(crate) struct Unreadable(Mutex<BTreeMap<NamespaceName, String>>);
 
 impl Unreadable {
-    /// Notes what an attempt to read a namespace came to.
+    /// Records the outcome of reading a namespace.
     pub(crate) fn note<T>(&self, name: &NamespaceName, outcome: &Result<T, Error>) {
         let object = match outcome {
             Ok(_) => None,
             Err(error) if error.kind() == ErrorKind::Corrupted => error.detail("object"),
-            // It says nothing of the namespace.
+            // Other errors say nothing about the namespace.
             Err(_) => return,
         };
         let mut known = self.0.lock();
@@ -91,7 +91,7 @@ impl Unreadable {
         }
     }
 
-    /// All of them, in order of names.
+    /// Returns all entries, sorted by name.
     pub(crate) fn all(&self) -> Vec<(NamespaceName, String)> {
         let known = self.0.lock();
         known
@@ -102,9 +102,9 @@ impl Unreadable {
 }
 
 impl Shared {
-    /// Notes that an object is damaged, where an error says so: a log line, a number, a marker in the store.
+    /// Logs, counts and marks the corrupt object that `error` names, if any.
     ///
-    /// Returns at once: the marker is written by a task, and its failure is only told.
+    /// Returns immediately: a task writes the marker and only logs a failure.
     pub(crate) fn note_damage(self: &Arc<Self>, error: &Error) {
         if error.kind() != ErrorKind::Corrupted {
             return;
@@ -164,7 +164,7 @@ impl Shared {
         tracing::warn!(object_key = %key, error = %error, "quarantine marker was not written");
     }
 
-    /// Notes the damage that an outcome tells of, and gives the outcome.
+    /// Records any corruption in `outcome` and passes it through.
     pub(crate) fn noted<T>(self: &Arc<Self>, outcome: Result<T, Error>) -> Result<T, Error> {
         if let Err(error) = &outcome {
             self.note_damage(error);

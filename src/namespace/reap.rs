@@ -1,8 +1,8 @@
-//! Reaping: what is left of namespaces that were dropped long enough ago is removed.
+//! Reaping: removes the objects of dropped namespaces after the grace period.
 //!
-//! A `Reap` entry ends the log for ever, then the manifest of that state stands for all of it: with the birth record it is
-//! all that stays. Without it, a writer that slept would take the namespace for one that has not begun. Reaping
-//! again, elsewhere or at the same time, does no harm. Marks under `dropped/` say what there is to do.
+//! A `Reap` entry ends the log permanently. Only that state's manifest and the birth record remain. Without the manifest, a
+//! stalled writer would mistake the namespace for a new one. Reaping is idempotent and may run concurrently on any node.
+//! Markers under `dropped/` form the work queue.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -21,36 +21,36 @@ use crate::lsm::{Entry, State};
 use crate::store::{Resolved, StoreKind, create_once, read_proved};
 use crate::types::{NamespaceId, NamespaceName, Timestamp};
 
-/// Marks asked for in one listing request.
+/// Markers per list request.
 const MARKS_A_REQUEST: usize = 1_000;
 /// Objects deleted at once.
 const REQUESTS_AT_ONCE: usize = 8;
 
-/// What a round of reaping came to.
+/// The result of a reaper pass.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Reaped {
-    /// Namespaces of which objects were deleted.
+    /// Namespaces that had objects deleted.
     pub namespaces: u64,
-    /// Those objects.
+    /// Objects deleted.
     pub objects: u64,
-    /// Namespaces of which something stays for later: their grace is not over, or something holds them.
+    /// Namespaces deferred because they are in their grace period or otherwise held.
     pub waiting: u64,
 }
 
-/// What became of one namespace.
+/// The outcome of reaping one namespace.
 enum Left {
     /// There is nothing to do any more.
     Nothing,
-    /// The namespace lives: the mark is of an earlier deletion.
+    /// The namespace is live: the marker is from an earlier delete.
     Alive(Arc<Namespace>),
-    /// So many objects were deleted, and it is looked at again: something may have come meanwhile.
+    /// This many objects were deleted. The next pass checks for late arrivals.
     Deleted(u64),
-    /// Something holds it.
+    /// The namespace cannot be removed yet.
     Held,
 }
 
 impl Engine {
-    /// Reaps on a task, unless that is under way. Asks for one LIST where nothing was dropped.
+    /// Starts a background pass unless one is running. Costs one LIST if nothing was dropped.
     pub fn reap_soon(&self) {
         if !self.shared.options.gc.enabled
             || !self.ready()
@@ -69,10 +69,10 @@ impl Engine {
         });
     }
 
-    /// Removes what is left of namespaces whose grace is over, the one dropped first at the beginning.
+    /// Removes namespaces whose grace period is over, oldest first.
     ///
-    /// With `dry_run` it only counts. What cannot be removed is told and left for the next round. Errors: `Unavailable` where the marks cannot be
-    /// listed. Cancel safe.
+    /// With `dry_run`, only counts. Failed removals are logged and left for the next pass. Errors: `Unavailable` if the
+    /// markers cannot be listed. Cancel safe.
     pub async fn reap(&self, dry_run: bool) -> Result<Reaped> {
         let bucket = &self.shared.bucket;
         let grace_ms = i64::try_from(self.shared.options.gc.undelete_grace_ms).unwrap_or(i64::MAX);
@@ -140,7 +140,7 @@ impl Engine {
             if let Some(left) = self.not_over(&name, &namespace, &state, since).await? {
                 return Ok(left);
             }
-            // Whatever happened since the name was asked, an undelete above all, makes this too early.
+            // Any commit since the name was resolved, especially an undelete, defers the reap.
             let reap = |newest: &State, _| Ok((newest.seq == state.seq).then_some(Entry::Reap));
             if namespace.commit_decided(reap).await?.is_none() {
                 return Ok(Left::Held);
@@ -172,7 +172,7 @@ impl Engine {
         ] {
             deleted += delete_below(shared, &prefix, &tombstone).await?;
         }
-        // Nodes that trust what they proved lately ask for no head: their slots must still be taken.
+        // Nodes with a fresh proof skip the anchor check, so the slots must stay occupied.
         if shared.bucket.kind() == StoreKind::Http && !is_old(shared, &tombstone, now).await? {
             return Ok(match deleted {
                 0 => Left::Held,
@@ -191,7 +191,7 @@ impl Engine {
         })
     }
 
-    /// What reaping one would delete.
+    /// Counts the objects that reaping a namespace would delete.
     async fn remains(&self, id: NamespaceId) -> Result<Left> {
         let bucket = &*self.shared.bucket;
         let Some(name) = born_as(&self.shared, id).await? else {
@@ -203,13 +203,13 @@ impl Engine {
         }
         let listed = bucket.list(&path::all_of(id), None, None).await?;
         Ok(match listed.len() as u64 {
-            // The birth record and the manifest of the end.
+            // The birth record and the final manifest.
             0..=2 => Left::Nothing,
             n_objects => Left::Deleted(n_objects - 1),
         })
     }
 
-    /// Why a namespace that has not been reaped is not to be, by a mark that says so; `None` where it is.
+    /// Returns the reason not to reap a marked namespace, or `None` to proceed.
     async fn not_over(
         &self,
         name: &NamespaceName,
@@ -221,7 +221,7 @@ impl Engine {
             return Ok(Some(Left::Alive(Arc::clone(namespace))));
         }
         if is_purge(since) && since != purged(state) {
-            // Of an earlier life.
+            // The marker predates an undelete.
             return Ok(Some(Left::Nothing));
         }
         if !state.pins.is_empty() {
@@ -231,18 +231,18 @@ impl Engine {
         let is_named = matches!(meaning, Meaning::Live { id, .. } if id == namespace.id());
         Ok(match (state.life, is_named) {
             (Life::Live, true) => Some(Left::Alive(Arc::clone(namespace))),
-            // Nothing will ever mean it: it ends here.
+            // No name will ever resolve to it, so drop it.
             (Life::Live, false) => {
                 namespace.drop_unnamed(state).await?;
                 Some(Left::Held)
             }
-            // A deletion or an undelete stopped half way: opening the name finishes it.
+            // A delete or undelete stopped halfway. Opening the name completes it.
             (_, true) => {
                 self.registry.peek(name).await?;
                 Some(Left::Held)
             }
             (_, false) if is_purge(since) => None,
-            // The mark may be of a deletion before the undelete.
+            // The marker may predate the undelete.
             (_, false) if state.restored.is_some() => {
                 let now = self.shared.store_time_or_own().await?;
                 (!self.is_over(namespace.id(), now).await?).then_some(Left::Held)
@@ -251,8 +251,7 @@ impl Engine {
         })
     }
 
-    /// Whether the grace of the deletion that counts is over: the last one that was marked. Its mark is there, since the
-    /// name was freed after it.
+    /// Whether the grace period of the latest delete is over. Its marker exists, since it is written before the name is freed.
     async fn is_over(&self, id: NamespaceId, now: Timestamp) -> Result<bool> {
         let marks = marks(&self.shared).await?;
         let of_it = marks
@@ -263,10 +262,10 @@ impl Engine {
         Ok(newest.is_some_and(|since| now.0.saturating_sub(since.0) >= grace_ms))
     }
 
-    /// Deletes a mark of a namespace that lives, unless it was deleted again meanwhile.
+    /// Deletes a live namespace's marker, unless the namespace was dropped again meanwhile.
     async fn unmark(&self, namespace: &Arc<Namespace>, mark: &str, since: Timestamp) -> Result<()> {
         self.shared.bucket.delete(mark).await?;
-        // The deletion that follows may have made the same mark, by a clock that counts seconds.
+        // A later delete may have written the same marker, since the clock has one-second resolution.
         match namespace.refresh().await?.state.life {
             Life::Live => Ok(()),
             Life::Dropped | Life::Reaped => {
@@ -276,7 +275,7 @@ impl Engine {
     }
 }
 
-/// All marks of deleted namespaces; strange keys are passed over.
+/// Lists the markers of all dropped namespaces, skipping malformed keys.
 pub(super) async fn marks(shared: &Shared) -> Result<Vec<(Timestamp, NamespaceId)>> {
     let mut marks = Vec::new();
     let mut after: Option<String> = None;
@@ -293,7 +292,7 @@ pub(super) async fn marks(shared: &Shared) -> Result<Vec<(Timestamp, NamespaceId
     }
 }
 
-/// Under which name an incarnation was born; `None` where there is none.
+/// Returns the name in an incarnation's birth record, or `None` if there is no record.
 pub(super) async fn born_as(shared: &Shared, id: NamespaceId) -> Result<Option<NamespaceName>> {
     let key = path::genesis(id);
     let decode = |bytes: Bytes| record::decode::<Genesis>(&key, &bytes);
@@ -304,7 +303,7 @@ pub(super) async fn born_as(shared: &Shared, id: NamespaceId) -> Result<Option<N
     }
 }
 
-/// Deletes all objects below a prefix but one; how many.
+/// Deletes all objects under `prefix` except `but`, and returns their count.
 async fn delete_below(shared: &Shared, prefix: &str, but: &str) -> Result<u64> {
     let mut deleted = 0;
     let mut listed = shared.bucket.list(prefix, None, None).await?;
@@ -318,7 +317,7 @@ async fn delete_below(shared: &Shared, prefix: &str, but: &str) -> Result<u64> {
     Ok(deleted)
 }
 
-/// Whether an object has been there for as long as any node trusts a proof, by the store's clock.
+/// Whether an object is older than any proof a node may trust, by the store's clock.
 async fn is_old(shared: &Shared, key: &str, now: Timestamp) -> Result<bool> {
     let listed = shared.bucket.list(key, None, Some(1)).await?;
     let written = listed.first().map_or(now, |object| object.last_modified);

@@ -26,9 +26,9 @@ use crate::telemetry::Span;
 use crate::types::{NamespaceId, NamespaceName};
 use crate::wal::{Appended, Proof, Wal};
 
-/// About the bytes of the records that make a namespace.
+/// Approximate size of the records that create a namespace.
 const RECORD_BYTES: usize = 4 << 10;
-/// How often a name may change its meaning under one request.
+/// Attempts per request when the name is concurrently rebound.
 const TRIES_MAX: u32 = 5;
 
 /// The open namespaces.
@@ -36,8 +36,8 @@ const TRIES_MAX: u32 = 5;
 pub(crate) struct Registry {
     shared: Arc<Shared>,
     open: RwLock<BTreeMap<NamespaceName, Arc<Namespace>>>,
-    /// One open or create per name at a time. By name and not by its hash: an open that hangs must hold up
-    /// nobody else. Entries of opens that have ended are let go at the next open.
+    /// Locks that serialize opens and creates. Keyed by name rather than hash, so that a hung open blocks no other
+    /// namespace. The next open prunes unused entries.
     opening: parking_lot::Mutex<BTreeMap<NamespaceName, Weak<Mutex<()>>>>,
 }
 
@@ -66,14 +66,14 @@ impl Registry {
         self.open.read().get(name).cloned()
     }
 
-    /// Opens a name; `None` where it means nothing. A handle that is open already may be of an incarnation
-    /// that was dropped elsewhere: its log says so, and the caller then calls `forget`.
+    /// Opens a name, or returns `None` if it is unbound. A cached handle may have been dropped on another node: the caller
+    /// sees that in its log and calls `forget`.
     pub(crate) async fn find(&self, name: &NamespaceName) -> Result<Option<Arc<Namespace>>> {
         let found = self.find_for(name, None).await?;
         Ok(found.map(|found| found.namespace))
     }
 
-    /// As `find`, and begins to answer while the namespace is being opened.
+    /// Like `find`, but runs the query speculatively while the namespace opens.
     pub(crate) async fn find_for(
         &self,
         name: &NamespaceName,
@@ -133,7 +133,7 @@ impl Registry {
         self.open.read().values().cloned().collect()
     }
 
-    /// The open handle of a name, or one that is not kept open; `None` where the name means nothing.
+    /// Returns the open handle of a name, or a temporary one. `None` if the name is unbound.
     pub(crate) async fn peek(&self, name: &NamespaceName) -> Result<Option<Arc<Namespace>>> {
         if let Some(open) = self.get(name) {
             return Ok(Some(open));
@@ -142,12 +142,12 @@ impl Registry {
         Ok(found.map(|found| found.namespace))
     }
 
-    /// Closes namespaces without use for `idle_ms` that have nothing to flush; how many.
+    /// Closes fully flushed namespaces unused for `idle_ms` and returns their count.
     pub(crate) fn close_idle(&self, idle_ms: u64) -> u64 {
         let now = self.shared.clock.monotonic_ms();
         let mut open = self.open.write();
         let before = open.len();
-        // A handle that only the registry holds is in nobody's hands, and the lock keeps it so.
+        // A handle that only the registry holds is unused, and the lock keeps it so.
         open.retain(|_, namespace| {
             Arc::strong_count(namespace) > 1
                 || namespace.waits_since_ms().is_some()
@@ -216,7 +216,7 @@ impl Registry {
         }
     }
 
-    /// Opens an incarnation that a record of a name speaks of, whatever became of it; the registry does not keep it.
+    /// Opens an incarnation in any lifecycle state, without registering it.
     pub(crate) async fn open_incarnation(
         &self,
         name: &NamespaceName,
@@ -230,7 +230,7 @@ impl Registry {
         Ok(Namespace::new(shared, named, wal, log, began_ms))
     }
 
-    /// Opens what a name means now; `Err` gives the number of the record that would create it.
+    /// Opens the incarnation a name resolves to. The inner `Err` is the number of the record that would create one.
     async fn resolve_live(
         &self,
         name: &NamespaceName,
@@ -275,7 +275,7 @@ impl Registry {
                 }
             };
             let state = Arc::clone(&found.namespace.view().state);
-            // What a server left half done is finished, then the name is asked again.
+            // Complete any interrupted delete or undelete, then resolve again.
             match naming::next_step(record, restores, &state) {
                 Step::Serve => return Ok(Ok(found)),
                 Step::FreeName(next) => shared.free_name(name, id, next, None).await?,
@@ -290,7 +290,7 @@ impl Registry {
         )))
     }
 
-    /// Opens an incarnation as a hint tells of it, which proves nothing; `None` where the hint is no help.
+    /// Opens an incarnation from an unverified hint. Returns `None` if the hint is unusable.
     async fn recall(
         &self,
         (name, record): (&NamespaceName, u64),
@@ -306,7 +306,7 @@ impl Registry {
         };
         let (recalled, ()) = futures::join!(open::recall(&wal, state.clone()), ahead);
         match recalled {
-            // It counts as never proven.
+            // A time of 0 marks the view as never proven.
             Ok(Recalled::Is(log, below)) => {
                 let named = (name.clone(), record);
                 Some((Namespace::new(shared, named, wal, *log, 0), below))
@@ -315,8 +315,8 @@ impl Registry {
         }
     }
 
-    /// Creates an incarnation, then the record that makes it the name's meaning; `None` if another node
-    /// was faster. A death in between leaves an incarnation that nothing names.
+    /// Creates an incarnation, then the record that binds the name to it. Returns `None` if another node won the race. A
+    /// crash in between leaves an unnamed incarnation.
     async fn create(&self, name: &NamespaceName, record: u64) -> Result<Option<Arc<Namespace>>> {
         let bucket = &*self.shared.bucket;
         let id = NamespaceId(Uuid::from_u128(self.shared.entropy.next_u128()));
@@ -335,7 +335,7 @@ impl Registry {
                 Ok(Some(Namespace::new(shared, named, wal, log, began_ms)))
             }
             Resolved::Other(_) => {
-                // Nothing will ever name it. Where this fails, an object or two stay for ever.
+                // No name will ever resolve to it. If this fails, an object or two leak.
                 let since = purged(&log.state);
                 self.shared.mark_dropped(id, Some(since)).await?;
                 Ok(None)
@@ -344,12 +344,12 @@ impl Registry {
     }
 }
 
-/// What looking for a name came to.
+/// An open namespace, and the result already computed for the caller, if any.
 pub(crate) struct Found {
     pub(crate) namespace: Arc<Namespace>,
-    /// Its newest state, where it was opened for the one who asks.
+    /// The newest view, if this call opened the namespace.
     pub(crate) newest: Option<Arc<View>>,
-    /// What that state was found to answer.
+    /// The speculative query result for that view.
     pub(crate) early: Option<Early>,
 }
 
@@ -371,7 +371,7 @@ impl Found {
     }
 }
 
-/// Brings a recalled namespace up to the newest state, and answers meanwhile; `None` where it was none of this log.
+/// Catches up a namespace opened from a hint while querying it speculatively. `None` if the hint does not match the log.
 async fn prove(
     namespace: Arc<Namespace>,
     below: &Below,
@@ -393,7 +393,7 @@ async fn prove(
 /// Writes the first slot of a new incarnation.
 async fn begin_log(shared: &Shared, wal: &Wal) -> Result<Log> {
     let rotation = shared.options.rotation;
-    // What a node that opens the log without a manifest begins with; the entry says the rest.
+    // The base state of an open without a manifest. The entry supplies the rest.
     let mut state = State::initial(Rotation::default());
     let mut proof = Proof::default();
     let entry = Entry::Init {

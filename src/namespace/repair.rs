@@ -1,8 +1,7 @@
-//! Index files that could not be read: suspected by whoever met the damage, proved to be damaged, and built again.
+//! Index repair: a file that fails a read becomes suspect, is verified, and is rebuilt if corrupt.
 //!
-//! A suspicion costs nothing but a look: the file is read whole once more, and only what is not what the state names
-//! is replaced, by a new file and an entry of the log, never by other bytes under the same key. The build itself is
-//! that of `index_build.rs`.
+//! A false alarm costs only one full read. A file that does not match the state is replaced by a new file and a log entry,
+//! never overwritten. `index_build.rs` does the build.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,32 +17,32 @@ use crate::lsm::{Segment, SegmentId, State};
 use crate::runtime::clock::sleep_ms;
 use crate::segment::missing;
 
-/// How long an index file that was found whole is not suspected again, milliseconds.
+/// Time for which a verified index file is not suspected again, in milliseconds.
 const WHOLE_MS: u64 = 60 * 1_000;
-/// How often a file is read before it is called damaged: the fault may be on the way.
+/// Read attempts before a file is declared corrupt, since corruption may happen in transit.
 const READS_MAX: u32 = 2;
-/// How often one that asks for a repair looks whether another node, which is at it, has ended.
+/// Attempts of a manual repair while another node holds the claim.
 const ASKED_LOOKS_MAX: u32 = 3;
 
-/// Index files of live segments that somebody could not read.
+/// Index files of live segments that failed a read.
 #[derive(Debug, Default)]
 pub(crate) struct Suspects(Mutex<Known>);
 
 #[derive(Debug, Default)]
 struct Known {
-    /// The index file that each segment had then.
+    /// The suspect index file of each segment.
     open: BTreeMap<SegmentId, String>,
-    /// Those that were found whole, and until when they are left alone, monotonic milliseconds.
+    /// Files verified as intact, with the expiry of that result in monotonic milliseconds.
     whole: BTreeMap<SegmentId, (String, u64)>,
 }
 
 impl Suspects {
-    /// Whether there are any.
+    /// Whether any file is suspect.
     pub(super) fn any(&self) -> bool {
         !self.0.lock().open.is_empty()
     }
 
-    /// Adds one, unless it was found whole lately. Whether it is there now.
+    /// Adds a suspect unless it was recently verified. Returns whether the file is suspect.
     fn add(&self, segment: &Segment, now_ms: u64) -> bool {
         let mut known = self.0.lock();
         known.whole.retain(|_, (_, until_ms)| *until_ms > now_ms);
@@ -59,7 +58,7 @@ impl Suspects {
         true
     }
 
-    /// The segments of a state that have a suspected file; others are forgotten: they were merged, or have another.
+    /// Returns the segments of `state` with a suspect file, and forgets those since merged or reindexed.
     pub(super) fn of(&self, state: &State) -> Vec<Arc<Segment>> {
         let mut known = self.0.lock();
         let mut found = Vec::new();
@@ -85,17 +84,17 @@ impl Suspects {
     }
 }
 
-/// What came of a request to build one index file again.
+/// The outcome of a request to rebuild an index file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Rebuilt {
-    /// There is a new one.
+    /// The file was replaced.
     Done,
-    /// It is whole, or the newest state does not refer to it.
+    /// The file is intact, or the newest state does not reference it.
     Nothing,
 }
 
 impl Namespace {
-    /// Has the index file built again that an error says cannot be read, if a live segment has it. Returns at once.
+    /// Schedules a rebuild if `error` names a live segment's index file as unreadable. Returns immediately.
     pub(super) fn consider_repair(self: &Arc<Self>, error: &Error) {
         if error.kind() != ErrorKind::Corrupted && !is_missing(error) {
             return;
@@ -114,7 +113,7 @@ impl Namespace {
         }
     }
 
-    /// Whether a suspected index file is damaged or gone: then it is told and marked. Errors: `Unavailable` of the store.
+    /// Whether a suspect index file is corrupt or missing. If so, logs and marks it. Errors: `Unavailable`.
     pub(super) async fn is_index_damaged(&self, segment: &Arc<Segment>) -> Result<bool> {
         let found = self.damage_of_index(segment).await?;
         match &found {
@@ -159,7 +158,7 @@ impl Namespace {
         }
     }
 
-    /// Notes that a segment has another index file in place of the damaged one.
+    /// Records that a segment's corrupt index file was replaced.
     pub(super) fn note_repaired(&self, damaged: &Segment) {
         self.builder.suspects.clear(damaged);
         self.compactor.forget_damaged(damaged.id);
@@ -172,9 +171,9 @@ impl Namespace {
         );
     }
 
-    /// Builds one index file again, where it is damaged, and waits for it.
+    /// Rebuilds an index file if it is corrupt, and waits for completion.
     ///
-    /// Errors: `Corrupted` naming documents that are damaged too; `Unavailable`, also where another node is at it.
+    /// Errors: `Corrupted` if the documents are corrupt too; `Unavailable`, also if another node holds the claim.
     pub(super) async fn rebuild_index(self: &Arc<Self>, index: &str) -> Result<Rebuilt> {
         let turn = self.shared.index_builds.acquire().await;
         let _turn = turn.map_err(|_| Error::unavailable("the server is shutting down"))?;

@@ -1,4 +1,4 @@
-//! The engine's entry points for writes and queries: each finds the namespace, retries where the name changed, and is measured.
+//! Entry points for writes and queries. Each finds the namespace, retries if the name was rebound, and records metrics.
 
 use std::sync::Arc;
 
@@ -15,11 +15,11 @@ use crate::types::document::{WriteBatch, WriteOutcome};
 use crate::types::{NamespaceName, NamespaceSchema};
 
 impl Engine {
-    /// Writes: resolves once the request is durable and visible to every strong read.
+    /// Writes a batch. Resolves once it is durable and visible to every strong read.
     ///
-    /// The first write with documents creates the namespace, unless it says otherwise. Errors: `InvalidRequest` (nothing changed),
-    /// `NotFound` for a write without documents to a namespace that does not exist, `QuotaExceeded`,
-    /// `Unavailable` (nothing changed), `OutcomeUnknown`. Cancel safe: the write may still happen.
+    /// By default the first write with documents creates the namespace. Errors: `InvalidRequest` (nothing changed),
+    /// `NotFound` for a write without documents to a missing namespace, `QuotaExceeded`, `Unavailable` (nothing changed),
+    /// `OutcomeUnknown`. Cancel safe: the write may still happen.
     pub async fn write(
         &self,
         name: &NamespaceName,
@@ -59,7 +59,7 @@ impl Engine {
                     if !creates(&request.batch) {
                         return Err(not_found(name));
                     }
-                    // What cannot be written must not create anything.
+                    // An invalid write must not create the namespace.
                     bind::bind(&NamespaceSchema::default(), &request.batch)?;
                     self.registry.find_or_create(name).await?
                 }
@@ -74,13 +74,13 @@ impl Engine {
         Err(restless(name))
     }
 
-    /// Answers a query. Errors: `NotFound`, `InvalidRequest`, `Unavailable`, `Corrupted`. Cancel safe.
+    /// Runs a query. Errors: `NotFound`, `InvalidRequest`, `Unavailable`, `Corrupted`. Cancel safe.
     pub async fn query(&self, name: &NamespaceName, query: Query) -> Result<Reply> {
         let answers = self.ask(name, &Questions::from(query)).await?;
         Ok(Reply::from(answers))
     }
 
-    /// Answers all questions of a request, from one state. Errors and cancel safety: as `query`.
+    /// Runs all subqueries of a request against one state. Errors and cancel safety: as `query`.
     pub async fn ask(&self, name: &NamespaceName, asked: &Questions) -> Result<Answers> {
         let began_us = self.shared.clock.monotonic_us();
         let answers = self.admit_and_ask(name, asked).await;
@@ -99,7 +99,7 @@ impl Engine {
         let _turn = Span::child("admission")
             .scope(self.shared.admission.turn(name))
             .await?;
-        // What it takes to open the namespace counts too.
+        // Include the cost of opening the namespace.
         let counter = RequestCounter::default();
         let mut answers = counter.scope(self.ask_in_turn(name, asked)).await?;
         let store = counter.snapshot();
@@ -118,7 +118,7 @@ impl Engine {
             let found = self.shared.noted(found)?.ok_or_else(|| not_found(name))?;
             let namespace = found.namespace;
             let answer = match found.newest {
-                // Opened since this call began, which is as fresh as can be.
+                // Opened during this call, so fresh enough for any consistency level.
                 Some(newest) => namespace.ask_of(asked, newest, found.early).await,
                 None => namespace.ask(asked).await,
             };

@@ -1,5 +1,4 @@
-//! Work in the background that is done by one task at a time, and how long it is left alone after a failure: twice as
-//! long after each further one.
+//! Background jobs that run on one task at a time, with exponential backoff after failures.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
@@ -9,21 +8,21 @@ use futures::future::BoxFuture;
 use super::handle::Namespace;
 use crate::runtime::clock::sleep_ms;
 
-/// After the first failure, milliseconds. A try that fails may cost the log two slots.
+/// Initial backoff in milliseconds. A failed attempt may cost two slots.
 const REST_MS: u64 = 1_000;
 const REST_MS_MAX: u64 = 10 * 60 * 1_000;
 
-/// When work may be begun again.
+/// Exponential backoff state.
 #[derive(Debug, Default)]
 pub(super) struct Rest {
-    /// Before when none is begun, monotonic milliseconds.
+    /// Earliest time of the next attempt, in monotonic milliseconds.
     not_before_ms: AtomicU64,
     /// Failures since the last success.
     failures: AtomicU32,
 }
 
 impl Rest {
-    /// Until work may be begun, milliseconds.
+    /// Milliseconds until the next attempt may start.
     pub(super) fn left_ms(&self, now_ms: u64) -> u64 {
         let not_before_ms = self.not_before_ms.load(Ordering::Acquire);
         not_before_ms.saturating_sub(now_ms)
@@ -41,13 +40,13 @@ impl Rest {
         self.until(now_ms.saturating_add(rest_ms));
     }
 
-    /// Leaves the work alone until then, though nothing failed.
+    /// Delays the next attempt without counting a failure.
     pub(super) fn until(&self, not_before_ms: u64) {
         self.not_before_ms.store(not_before_ms, Ordering::Release);
     }
 }
 
-/// Work that one task of this node does for a namespace, step after step.
+/// A per-namespace job that a single task runs in steps.
 #[derive(Debug, Default)]
 pub(super) struct Chore {
     running: AtomicBool,
@@ -55,17 +54,17 @@ pub(super) struct Chore {
 }
 
 impl Chore {
-    /// Whether a task is at it.
+    /// Whether a task is running the job.
     pub(super) fn is_running(&self) -> bool {
         self.running.load(Ordering::Acquire)
     }
 
-    /// Makes the caller the task, unless there is one.
+    /// Marks the job as running. Returns `false` if it already is.
     fn begin(&self) -> bool {
         !self.running.swap(true, Ordering::AcqRel)
     }
 
-    /// Ends a step; `true` where the task goes on: more is left, and no other task was begun since.
+    /// Ends a step. Returns `true` if the task should continue: work remains and no other task has started.
     pub(super) fn end_step(&self, more_is_left: bool) -> bool {
         self.running.store(false, Ordering::Release);
         more_is_left && self.begin()
@@ -73,8 +72,7 @@ impl Chore {
 }
 
 impl Namespace {
-    /// Does a chore on a task until a step says that the task is over, unless a task is at it already. It rests where
-    /// it must.
+    /// Spawns a task that runs `step` until it returns `false`, respecting the backoff. Does nothing if the job is running.
     pub(super) fn take_up(
         self: &Arc<Self>,
         chore: fn(&Self) -> &Chore,
@@ -89,7 +87,7 @@ impl Namespace {
             loop {
                 let rest_ms = chore(&namespace).rest.left_ms(shared.clock.monotonic_ms());
                 if rest_ms > 0 {
-                    // One that is closed meanwhile is seen to when it is used again.
+                    // If the namespace is closed meanwhile, its next use restarts the job.
                     let handle = Arc::downgrade(&namespace);
                     drop(namespace);
                     tokio::select! {

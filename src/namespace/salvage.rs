@@ -1,8 +1,8 @@
-//! Salvage: a log with a slot that cannot be read or is gone is made to read on, without the documents of that slot.
+//! Salvage: makes a log with a corrupt or missing slot readable again, at the cost of that slot's documents.
 //!
-//! The one place where a slot is ever written over, and only where an operator accepts the loss or deletes the namespace. Its
-//! place is taken by an entry that means nothing, but has the schema that the slot declared: later documents may need it.
-//! Servers that applied the slot before it was damaged still have its documents in memory, and must be restarted.
+//! This is the only code that overwrites a slot, and only when an operator accepts the loss or deletes the namespace. The
+//! replacement is a no-op entry that keeps the slot's schema, which later documents may need. Servers that applied the
+//! original slot still have its documents in memory and must be restarted.
 
 use std::sync::Arc;
 
@@ -19,16 +19,16 @@ use crate::manifest::{self, Wanted};
 use crate::store::create_once;
 use crate::types::{NamespaceId, NamespaceName, NamespaceSchema, Nonce, SlotName, WalSeq};
 
-/// Slots of one log that are given up at most: beyond it a backup is the way.
+/// Maximum slots discarded per log. Beyond this, restore from a backup.
 const SLOTS_MAX: usize = 1_000;
-/// Numbers of attributes that a slot may have given away: as many as a namespace may have.
+/// Attribute ids that a lost slot may have assigned: the per-namespace maximum.
 const ATTRIBUTES_SPARED: u32 = 1_024;
 
 impl Engine {
-    /// Gives up the slots of a namespace's log that cannot be read or are gone, so that it serves again; their keys.
+    /// Discards corrupt and missing log slots so that the namespace can be served again. Returns their keys.
     ///
-    /// Errors: `Corrupted` naming another object that cannot be read; `NotFound`; `Unavailable`. Cancel safe: a slot is
-    /// replaced whole or not at all.
+    /// Errors: `Corrupted` naming another unreadable object; `NotFound`; `Unavailable`. Cancel safe: each slot is replaced
+    /// atomically.
     pub async fn accept_loss(&self, name: &NamespaceName) -> Result<Vec<String>> {
         let bucket = &*self.shared.bucket;
         let Meaning::Live { id, record, .. } = name::resolve(bucket, name).await? else {
@@ -54,14 +54,14 @@ impl Engine {
             self.replace_slot(id, slot).await?;
             tracing::warn!(namespace = %name, object_key = %key, "damaged slot was given up with its documents");
             lost.push(key);
-            // Whoever has it open knows the log as it was.
+            // An open handle still reflects the old log.
             if let Some(open) = self.registry.get(name) {
                 self.registry.forget(&open);
             }
         }
     }
 
-    /// The slot at which a log seems to end, where later ones are there.
+    /// Returns the missing slot at the apparent end of the log, if later slots exist.
     async fn hole(&self, namespace: &Namespace) -> Result<Option<SlotName>> {
         let state = Arc::clone(&namespace.view().state);
         let (id, next) = (namespace.id(), state.next_slot());
@@ -71,7 +71,7 @@ impl Engine {
         if bucket.list(&log, Some(&key), Some(1)).await?.is_empty() {
             return Ok(None);
         }
-        // Slots are made one after another: what is missing after a later one was seen has been removed.
+        // Slots are created in order, so one that is missing after a later one was seen has been removed.
         let is_hole = bucket.get_range(&key, 0..1).await?.is_missing()
             && self.shared.wal(id).anchor_holds(state.anchor()).await?;
         Ok(is_hole.then_some(next))
@@ -85,7 +85,7 @@ impl Engine {
         let newest = found.states.map(|(state, _)| state);
         let first_needed = newest.as_ref().and_then(|newest| newest.blocks.first());
         if damaged.is_none() && first_needed.is_some_and(|block| slot.block < block.number) {
-            // In its place a slot would pass for the head of a block.
+            // A replacement slot would be mistaken for the head of a block.
             return Err(Error::unavailable(format!(
                 "object `{key}` was truncated meanwhile: try again"
             )));
@@ -95,7 +95,7 @@ impl Engine {
         let known = damaged.as_ref();
         let known = known.and_then(|bytes| codec::decode_entry(&key, bytes));
         let entry = match (header.seq, known) {
-            // It has taken the place of another before.
+            // This slot is already a replacement.
             (_, Some(lost @ Entry::Lost { .. })) => lost,
             (WalSeq(1), _) => Entry::Init {
                 created_at_ms: newest
@@ -118,13 +118,13 @@ impl Engine {
         let bytes = body.seal(&header);
         match damaged {
             Some(_) => bucket.put(&key, bytes).await?,
-            // Where another server was first, its slot stays.
+            // If another server wins the race, keep its slot.
             None => drop(create_once(bucket, &key, bytes).await?),
         }
         Ok(())
     }
 
-    /// The header of the slot that takes the place of a damaged or missing one. Its body's bytes are those of that one.
+    /// Builds the header of a replacement slot, keeping the original's body size.
     async fn header_of(
         &self,
         id: NamespaceId,
@@ -142,7 +142,7 @@ impl Engine {
             (None, Some(block)) => WalSeq(block.first_seq.0 + u64::from(slot.idx)),
             (None, None) => self.seq_after_neighbour(id, slot).await?,
         };
-        // Whoever knows the head of this block trusts its nonce.
+        // Other nodes anchor on the nonce of this block's head.
         let nonce = match (block.filter(|_| slot.idx == 0), &header) {
             (Some(block), _) => block.head_nonce,
             (None, Some(header)) => header.nonce,
@@ -162,7 +162,7 @@ impl Engine {
             nonce,
             written_at: self.shared.clock.now(),
             body_bytes,
-            // Nobody can tell what the slot after it expects here.
+            // The link that the next slot expects is unknown.
             link: None,
         })
     }
@@ -181,8 +181,7 @@ impl Engine {
         Ok(codec::decode_header(&before.key, &bytes)?.seq.next())
     }
 
-    /// Body bytes that a missing slot must have had: as many as close its block where the log went on in another before all
-    /// slots of this one were taken, else none that matter.
+    /// Infers a missing slot's body size: enough to fill its block if the block rotated by size, otherwise 0.
     async fn bytes_missing(
         &self,
         id: NamespaceId,
@@ -206,8 +205,8 @@ impl Engine {
         })
     }
 
-    /// The schema before a slot, with room for what the slot may have declared: later documents may have such attributes,
-    /// and their numbers must not come again. `None` where a manifest knows the schema after it.
+    /// Returns the schema before a slot, reserving the attribute ids the slot may have assigned: later documents may use
+    /// them, so they must not be reused. `None` if a manifest has the schema after the slot.
     async fn schema_around(
         &self,
         id: NamespaceId,
@@ -232,7 +231,7 @@ fn missing(id: NamespaceId, slot: SlotName) -> Error {
     .with_detail("object", key)
 }
 
-/// The slot that an error calls damaged or missing.
+/// The slot that `error` reports as corrupt or missing.
 pub(super) fn damaged_slot(id: NamespaceId, error: &Error) -> Option<SlotName> {
     let named = ["object", "slot"].into_iter();
     let mut slots = named.filter_map(|detail| path::parse_slot(id, error.detail(detail)?).ok());

@@ -1,4 +1,4 @@
-//! What a namespace is made of, for whoever looks after it.
+//! Storage statistics of a namespace, for operators.
 
 use super::describe::{SegmentStats, Stats};
 use super::handle::View;
@@ -10,11 +10,11 @@ use crate::lsm::entry::ClaimKind;
 use crate::lsm::{Policy, State, pick};
 use crate::types::{AttributeType, NamespaceName, limits};
 
-/// Blocks of files that are looked up at most, about, to tell how much of them is in memory.
+/// Approximate maximum of file blocks sampled to estimate cached bytes.
 const BLOCKS_LOOKED_AT: u64 = 16_384;
 
 impl Engine {
-    /// Tells what a namespace is made of, strongly consistent. Errors: `NotFound`, `Unavailable`. Cancel safe.
+    /// Returns strongly consistent storage statistics. Errors: `NotFound`, `Unavailable`. Cancel safe.
     pub async fn stats(&self, name: &NamespaceName) -> Result<Stats> {
         for _ in 0..TRIES_MAX {
             let namespace = self.find(name).await?;
@@ -33,7 +33,7 @@ impl Engine {
         Err(restless(name))
     }
 
-    /// About how many bytes of a state's segments are in memory.
+    /// Estimates the bytes of a state's segments in the memory cache.
     fn cached_bytes(&self, state: &State) -> u64 {
         let files = state.segments.iter();
         let files = files.flat_map(|segment| [&segment.parquet, &segment.index]);
@@ -46,7 +46,7 @@ impl Engine {
     }
 }
 
-/// `rows`: those that live in segments.
+/// Builds a view's statistics. `rows` is the number of live segment rows.
 fn of(view: &View, rows: u64, compaction: Compaction) -> Stats {
     let state = &view.state;
     let vectors = state.schema.attributes.iter();

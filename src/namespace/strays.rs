@@ -1,7 +1,7 @@
-//! Strays: namespaces that no name means and no mark tells the reaper of.
+//! Strays: namespaces with neither a name nor a marker for the reaper.
 //!
-//! A server that dies while it creates or deletes a namespace can leave one, and so can a write that reaches a log after it
-//! was removed. Finding them takes a request for each namespace there ever was, so that only `elacsym gc` looks.
+//! A crash during a create or delete can leave one, as can a write that reaches a reaped log. Finding them costs a request
+//! per namespace ever created, so only `elacsym gc` does it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,8 +16,7 @@ use crate::lsm::state::Life;
 use crate::store::Listed;
 use crate::types::NamespaceId;
 
-/// A creation that has not named its namespace for so long has died, milliseconds. Should it go on all the same, it finds
-/// that its log has ended.
+/// Time after which an unfinished create is presumed to have crashed, in milliseconds. If it resumes, it finds its log dropped.
 const CREATION_MS_MAX: i64 = 60 * 60 * 1_000;
 
 impl Engine {
@@ -30,7 +29,7 @@ impl Engine {
         let mut after: Option<String> = None;
         let mut found = 0;
         loop {
-            // The birth record and the manifest of the end, and whether there is more.
+            // The birth record, the final manifest, and one more object if there is any.
             let listed = bucket.list(path::NAMESPACES, after.as_deref(), Some(3));
             let mut listed = listed.await?;
             let Some(first) = listed.first() else {
@@ -45,7 +44,7 @@ impl Engine {
         }
     }
 
-    /// Whether a namespace is a stray, by its first objects; marks it then.
+    /// Whether a namespace is a stray, judging by its first objects. If so, marks it.
     async fn is_stray(&self, id: NamespaceId, first: &[Listed], dry_run: bool) -> Result<bool> {
         let mut kinds = first.iter().map(|object| path::kind_of(&object.key));
         let is_end = kinds.all(|kind| matches!(kind, KeyKind::Genesis | KeyKind::Manifest));

@@ -1,4 +1,4 @@
-//! The engine on stores in memory: commits, reads, names, faults, request budgets.
+//! Engine tests on in-memory stores: commits, reads, names, faults, request budgets.
 
 mod lives;
 
@@ -50,7 +50,7 @@ mod vectors;
 mod writes;
 mod written;
 
-/// An engine that leaves segments as they are.
+/// An engine with compaction disabled.
 fn engine_on(bucket: Arc<dyn Bucket>, seed: u64) -> Engine {
     let compaction = Compaction {
         enabled: false,
@@ -519,7 +519,7 @@ async fn listing_gives_live_names_in_pages() {
 #[tokio::test]
 async fn query_without_a_free_turn_is_refused_and_says_who_is_busy() {
     let other = NamespaceName::parse("other").expect("a legal name");
-    // Of one turn, one namespace has all it may; of four, others may have the last.
+    // With one permit the namespace limit applies. With four, another namespace can take the last.
     for (turns, held_by, expected) in [
         (0, vec![], ErrorKind::Unavailable),
         (4, vec![name(); 3], ErrorKind::QuotaExceeded),

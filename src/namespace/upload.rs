@@ -1,4 +1,4 @@
-//! What a flush, a merge or a build puts into the bucket before its commit: under its claim's number, which nobody else ever has.
+//! Uploads that precede the commit of a flush, merge or index build, keyed by the claim's unique seq.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use crate::store::{Resolved, create_once};
 use crate::types::{ObjectRef, WalSeq};
 
 impl Namespace {
-    /// Seals the rows of a view's tail; `None` if no row lives.
+    /// Seals the rows of a view's tail. Returns `None` if it has no live rows.
     pub(super) async fn seal(&self, view: &Arc<View>) -> Result<Option<SealedSegment>> {
         let shared = self.clusters_to_share(view, view.tail.live_rows).await;
         let schema = self.shared.options.stored(&view.schema);
@@ -94,7 +94,7 @@ impl Namespace {
         })
     }
 
-    /// Puts a bitmap where it belongs by its size: into the log, or into an object of a claim's number `attempt`.
+    /// Inlines a small bitmap in the log, or uploads a large one under `claim` and `attempt`.
     pub(super) async fn place_bitmap(
         &self,
         claim: WalSeq,

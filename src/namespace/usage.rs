@@ -1,4 +1,4 @@
-//! The sizes and request counts of open namespaces, for metrics. Asks the store nothing.
+//! Sizes and request counts of open namespaces, for metrics. Makes no store requests.
 
 use parking_lot::Mutex;
 
@@ -10,7 +10,7 @@ use crate::lsm::state::Life;
 use crate::telemetry::metrics::usage::{Requests, Tally, Usage};
 use crate::types::NamespaceName;
 
-/// Time after which a request counts half towards how busy a namespace is.
+/// Half-life of a request's weight in a namespace's recent activity.
 const HALF_LIFE_MS: f64 = 300_000.0;
 
 /// The requests to a namespace, and the monotonic time of the last one.
@@ -36,7 +36,7 @@ impl Engine {
             .collect()
     }
 
-    /// Adds a request to a tally of its namespace, where metrics by namespace are on.
+    /// Adds a request to its namespace's tally, if per-namespace metrics are enabled.
     pub(super) fn tally(
         &self,
         name: &NamespaceName,

@@ -1,4 +1,4 @@
-//! Bringing a namespace into the cache before it is queried, first its indexes, then its documents; and evicting it.
+//! Cache warm-up of a namespace, indexes before documents, and eviction.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,38 +12,38 @@ use crate::error::Result;
 use crate::segment::SegmentFile;
 use crate::types::NamespaceName;
 
-/// How long it is remembered that a namespace was warmed up, milliseconds: later it may be in the cache no longer.
+/// Time for which a finished warm-up is remembered, in milliseconds. The data may be evicted later.
 const REMEMBERED_MS: u64 = 60_000;
 
-/// Namespaces that are warmed up at once: the others wait their turn.
+/// Namespaces warmed concurrently. The others queue.
 const AT_ONCE: usize = 2;
 
-/// How far a namespace is in the cache.
+/// The progress of a cache warm-up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Warmth {
-    /// Bytes that are to be there: all of its files, or what there is room for.
+    /// Bytes to load: all files, capped by the cache's capacity.
     pub bytes_total: u64,
-    /// Bytes of them that were brought there.
+    /// Bytes loaded so far.
     pub bytes_ready: u64,
-    /// Whether that has ended; with less than all where the store failed.
+    /// Whether the warm-up has ended. It ends early if the store fails.
     pub done: bool,
-    /// How long the rest may take, milliseconds; `None` where nothing tells.
+    /// Estimated time remaining in milliseconds, if known.
     pub remaining_ms: Option<u64>,
 }
 
-/// One pass over the files of a namespace.
+/// A warm-up pass over the files of a namespace.
 #[derive(Debug)]
 struct Pass {
-    /// The files, by the hashes of their indexes: others come with flushes and merges.
+    /// Hashes of the segments' index files, which change with flushes and merges.
     segments: Vec<u128>,
     bytes_total: u64,
     bytes_ready: AtomicU64,
     done: AtomicBool,
-    /// When it began, and once it has ended when it did; monotonic milliseconds.
+    /// Start time, or end time once done, in monotonic milliseconds.
     at_ms: AtomicU64,
 }
 
-/// The passes that run and those that have just ended.
+/// Running and recently finished passes.
 #[derive(Debug)]
 pub(super) struct Passes {
     known: Mutex<BTreeMap<NamespaceName, Arc<Pass>>>,
@@ -79,12 +79,12 @@ impl Pass {
 }
 
 impl Passes {
-    /// Waits until something more may be brought into memory; it may be until the turn is dropped.
+    /// Acquires a permit to load data into memory.
     pub(super) async fn turn(&self) -> Option<tokio::sync::SemaphorePermit<'_>> {
         self.turns.acquire().await.ok()
     }
 
-    /// The pass over a namespace that counts, and whether it has yet to begin.
+    /// Returns the namespace's current pass, and whether the caller must start it.
     fn find_or_begin(
         &self,
         name: &NamespaceName,
@@ -106,7 +106,7 @@ impl Passes {
         }
         let segments = view.state.segments.iter();
         let bytes = segments.map(|segment| {
-            // The footer is there already, or the first thing that is read.
+            // The footer is already cached, or is read first.
             let index = segment.index.bytes.saturating_sub(segment.footer.bytes);
             index.saturating_add(segment.parquet.bytes)
         });
@@ -123,12 +123,12 @@ impl Passes {
 }
 
 impl Engine {
-    /// Has the files of a namespace brought into the cache, as far as there is room, and tells how far that is. Returns
-    /// once the newest state is in memory: call it again to see it go on.
+    /// Starts loading a namespace's files into the cache, as far as they fit, and reports progress. Returns once the newest
+    /// state is in memory. Call it again to poll.
     ///
-    /// Errors: `NotFound`, `Unavailable`. Cancel safe: what has begun goes on.
+    /// Errors: `NotFound`, `Unavailable`. Cancel safe: a started pass continues.
     pub async fn warm(&self, name: &NamespaceName) -> Result<Warmth> {
-        // Finds out whether there is such a namespace, and opens it.
+        // Check that the namespace exists, and open it.
         self.describe(name).await?;
         let namespace = self.find(name).await?;
         let view = namespace.view();

@@ -1,4 +1,4 @@
-//! Whether the store takes writes: what the newest one met, and a probe once that was a refusal.
+//! Write health of the store: the outcome of the latest write, rechecked by a probe after a failure.
 
 use parking_lot::Mutex;
 
@@ -7,30 +7,30 @@ use crate::error::{ErrorKind, Result};
 use crate::format::path;
 use crate::store::probe;
 
-/// Largest probe, bytes: what is too little room for a large write may be enough for a small one.
+/// Maximum probe size in bytes. Size matters: a nearly full store may still accept small writes.
 const PROBE_BYTES_MAX: usize = 8 << 20;
-/// Shortest time between two probes, milliseconds: anyone may ask for the health of a node.
+/// Minimum interval between probes, in milliseconds, since health checks are unauthenticated.
 const PROBE_EVERY_MS: u64 = 1_000;
 
-/// What is known of the store's willingness.
+/// The store's write health.
 #[derive(Debug, Default)]
 pub(crate) struct Writable {
     fault: Mutex<Option<Fault>>,
-    /// When the last probe began, monotonic milliseconds; held while one runs.
+    /// Start of the last probe, in monotonic milliseconds. Locked while a probe runs.
     probed_at_ms: tokio::sync::Mutex<Option<u64>>,
 }
 
-/// Why the newest write failed.
+/// The failure of the latest write.
 #[derive(Debug, Clone)]
 struct Fault {
     error: String,
     bytes: usize,
-    /// Tells it from a later one of the same text.
+    /// Distinguishes this failure from a later one with the same message.
     number: u64,
 }
 
 impl Writable {
-    /// Notes how a write of `bytes` ended. Errors that do not speak of the store change nothing.
+    /// Records the outcome of a write of `bytes` bytes. Ignores errors unrelated to the store.
     pub(crate) fn note<T>(&self, outcome: &Result<T>, bytes: usize) {
         let mut fault = self.fault.lock();
         match outcome {
@@ -52,9 +52,9 @@ impl Writable {
         }
     }
 
-    /// What the newest write met, if that was a failure and a probe of the same size meets one too.
+    /// Returns the error if the latest write failed and a probe of the same size fails too.
     ///
-    /// A store that takes writes is asked nothing. Cancel safe: the probe's object may stay behind.
+    /// Makes no request while writes succeed. Cancel safe: the probe object may be left behind.
     pub(crate) async fn fault(&self, shared: &Shared) -> Option<String> {
         self.fault.lock().as_ref()?;
         let mut probed_at_ms = self.probed_at_ms.lock().await;
@@ -68,7 +68,7 @@ impl Writable {
         match probe(&*shared.bucket, &key, fault.bytes.min(PROBE_BYTES_MAX)).await {
             Ok(()) => {
                 let mut newest = self.fault.lock();
-                // A write that failed meanwhile knows better.
+                // A write that failed during the probe takes precedence.
                 if newest
                     .as_ref()
                     .is_some_and(|newest| newest.number == fault.number)

@@ -1,4 +1,4 @@
-//! The claim to merge: what a state needs merged, taken so that nobody else takes it.
+//! Merge claims: selects input segments and reserves them for this worker.
 
 use std::sync::Arc;
 
@@ -10,19 +10,18 @@ use crate::namespace::handle::View;
 use crate::namespace::write::Tried;
 use crate::types::{WalSeq, limits};
 
-/// What stands in the way of a merge.
+/// The outcome of trying to claim a merge.
 pub(super) enum Claimed {
-    /// The claim is ours: its sequence, the view of the state it made, what it takes.
+    /// The claim was acquired: its seq, the resulting view, and the job.
     Ours(WalSeq, Arc<View>, Job),
     /// There is nothing to merge, or nothing that can be read.
     Nothing,
-    /// What there is to merge is claimed by others who may be alive.
+    /// Other workers hold unexpired claims on all candidates.
     Busy,
 }
 
 impl Namespace {
-    /// Claims the merge that the newest state wants most. Claims of others whose work has taken too long are given up
-    /// for them; what the rest of them take is left to them.
+    /// Claims the highest-priority merge of the newest state. Aborts expired claims and skips the inputs of the others.
     pub(super) async fn claim_merge(self: &Arc<Self>, wanted: Wanted) -> Result<Claimed> {
         let skipped = self.unreadable();
         let pick = |state: &State| {
@@ -47,7 +46,7 @@ impl Namespace {
             }
             let Some(job) = pick(&state) else {
                 if !state.merging.is_empty() && !caught_up {
-                    // The other's commit is only seen by reading on.
+                    // Catch up to see the other worker's commit.
                     self.catch_up(&mut slot).await?;
                     caught_up = true;
                     continue;

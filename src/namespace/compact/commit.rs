@@ -1,4 +1,4 @@
-//! The commit of a merge, made again for as long as flushes move the deletions of its inputs.
+//! The commit of a merge, retried while flushes change the deletions of its inputs.
 
 use std::sync::Arc;
 
@@ -11,14 +11,14 @@ use crate::lsm::{Deletions, Entry, MergeInput, Segment, State};
 use crate::namespace::read::of_segment;
 use crate::types::WalSeq;
 
-/// How often a flush may come first: each costs the log a slot, and no other work is done again.
+/// Attempts when flushes win the race. Each costs a slot but repeats no other work.
 const TRIES_MAX: u32 = 8;
 
 impl Namespace {
-    /// Puts outputs in the place of inputs; gives the state that this made.
+    /// Replaces the inputs with the outputs and returns the resulting state.
     ///
-    /// Rows of inputs that died since they were read, by the committed deletions of the state it commits on, are deletions of
-    /// the outputs. What the tail has killed beyond that is looked up in the outputs as in any segment.
+    /// Deletions committed since the inputs were read carry over to the outputs. Deletions still in the tail are looked up
+    /// in the outputs as in any segment.
     pub(super) async fn commit_merge(
         self: &Arc<Self>,
         claim: WalSeq,
@@ -88,7 +88,7 @@ impl Namespace {
         if died.is_empty() {
             return Ok(Deletions::default());
         }
-        // No name is ever written with two contents.
+        // Never reuse a key for different contents.
         let bitmap = self.place_bitmap(claim, *attempt, &died).await?;
         *attempt += 1;
         Ok(Deletions {

@@ -1,7 +1,7 @@
 //! Reading inputs, sealing outputs, uploading them: one output at a time.
 //!
-//! Inputs are read in windows, each block proved by its checksum in the footer, and the footer by the hash that the log
-//! keeps of it. The hash of a whole file is not looked at: that would take as much memory as the inputs, which may be larger than an output.
+//! Inputs are read in windows. Each block is verified against its checksum in the footer, and the footer against its hash
+//! in the log. Whole-file hashes are not checked: that would take as much memory as the inputs, which may exceed an output.
 
 use std::sync::Arc;
 
@@ -21,23 +21,23 @@ use crate::segment::SegmentReader;
 use crate::store::cache::{Purpose, ScanShare};
 use crate::types::{AttrId, WalSeq};
 
-/// A segment that is being merged, as the claim found it.
+/// An input segment as of the claim.
 pub(super) struct Input {
     pub(super) segment: Arc<Segment>,
-    /// Rows gone at the generation of its deletions.
+    /// Deleted rows at the segment's deletion generation.
     pub(super) gone: RoaringBitmap,
     reader: SegmentReader,
 }
 
-/// An output that is uploaded.
+/// An uploaded output segment.
 pub(super) struct Output {
     pub(super) segment: Segment,
-    /// Where its rows come from.
+    /// The input rows it was built from.
     pub(super) part: MergePart,
 }
 
 impl Namespace {
-    /// Makes a merge that is claimed; gives the number of rows that left with it.
+    /// Runs a claimed merge and returns the number of deleted rows removed.
     pub(super) async fn merge_under(
         self: &Arc<Self>,
         claim: WalSeq,
@@ -76,14 +76,14 @@ impl Namespace {
             .written_bytes_total
             .inc_by(outputs.iter().map(files).sum());
         let state = self.commit_merge(claim, inputs, &outputs).await?;
-        // Its manifest keeps what it made for states of the past, once another merge has replaced that.
+        // The manifest keeps the outputs alive for historical states after another merge replaces them.
         self.put_manifest(&state).await;
         self.clean_log().await;
         self.consider_collection();
         Ok(removed)
     }
 
-    /// Waits until so many bytes may have been moved since then. Errors: `Unavailable` once the node drains.
+    /// Sleeps until `moved` bytes since `began_ms` are within the rate limit. Errors: `Unavailable` once the node drains.
     async fn pace(&self, began_ms: u64, moved: u64) -> Result<()> {
         let rate = self.shared.options.compaction.bytes_per_second;
         let now = self.shared.clock.monotonic_ms();
@@ -107,7 +107,7 @@ impl Namespace {
         })
     }
 
-    /// Fails where nobody wants the merge any more: it may take minutes.
+    /// Fails on shutdown or a revoked claim, since a merge may take minutes.
     fn goes_on(&self, claim: WalSeq) -> Result<()> {
         if self.shared.shutdown.is_triggered() {
             return Err(in_vain(self, "the server is shutting down"));
@@ -119,7 +119,7 @@ impl Namespace {
         }
     }
 
-    /// Reads all ids and decides which row comes where.
+    /// Reads all ids and assigns rows to outputs.
     async fn plan(&self, inputs: &[Input]) -> Result<Vec<MergePart>> {
         let policy = self.shared.options.compaction.policy;
         let mut sources = Vec::with_capacity(inputs.len());
@@ -186,8 +186,7 @@ impl Namespace {
     }
 }
 
-/// How long whoever moved so many bytes in so long a time waits, milliseconds, for a rate of bytes a second; 0 for
-/// no rate.
+/// Milliseconds to wait to stay within `rate` bytes per second. A rate of 0 means unlimited.
 fn wait_ms(moved: u64, rate: u64, elapsed_ms: u64) -> u64 {
     let due_ms = u128::from(moved) * 1_000 / u128::from(rate.max(1));
     match rate {
@@ -198,7 +197,7 @@ fn wait_ms(moved: u64, rate: u64, elapsed_ms: u64) -> u64 {
     }
 }
 
-/// What merges read stays out of the cache: queries want the outputs.
+/// Merge reads bypass the cache, since queries will read the outputs.
 fn passing_by() -> Purpose {
     Purpose::Scan(ScanShare::new(0))
 }

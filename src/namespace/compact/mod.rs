@@ -1,12 +1,12 @@
-//! Compaction: segments are merged, and rows that are gone leave.
+//! Compaction: merges segments and removes deleted rows.
 //!
 //! Owns: when this node merges (`mod.rs`), the claim (`claim.rs`), reading, merging and uploading (`merge.rs`), the commit
 //! (`commit.rs`). Must not know: which segments are worth it (`lsm::pick`), the order of rows (`format::segment`).
 //!
-//! Claim, read, seal, upload, commit. The claim takes its inputs, so that no two workers merge one segment. The commit
-//! applies only while the claim stands and no input lost a row that the outputs do not know; where one did, because a flush came
-//! in between, the outputs are committed again with those rows in deletions of their own. Inputs stay in the bucket: views
-//! and older states read them. Whatever fails on the way leaves the inputs where they were.
+//! The steps are claim, read, seal, upload, commit. The claim reserves its inputs, so no two workers merge the same
+//! segment. The commit applies only while the claim is active and the outputs reflect all deletions of the inputs. If a
+//! flush added some, the commit is retried with those rows deleted in the outputs. Inputs stay in the bucket for open views
+//! and historical states. A failure leaves them unchanged.
 
 mod claim;
 mod commit;
@@ -31,31 +31,31 @@ use crate::lsm::state::Life;
 use crate::lsm::{Policy, SegmentId, State};
 use crate::telemetry::Span;
 
-/// How long segments that somebody else has claimed are left to him before the next look, at least, milliseconds.
+/// Minimum poll interval while another node has claimed the segments, in milliseconds.
 const LOOK_AGAIN_MS: u64 = 1_000;
-/// How long a segment that could not be read is left out of merges, milliseconds.
+/// Time for which an unreadable segment is excluded from merges, in milliseconds.
 const DAMAGED_MS: u64 = 10 * 60 * 1_000;
-/// For how long a merge counts as just made, milliseconds.
+/// Time for which a merge counts as recent, in milliseconds.
 const A_MOMENT_MS: u64 = 60 * 1_000;
-/// Merges that one request to merge all may make: more than halve the segments each.
+/// Maximum merges per manual compaction. Each more than halves the segments.
 const ASKED_MERGES_MAX: usize = 1_000;
 
-/// What this node does about merging segments of a namespace.
+/// This node's compaction state for a namespace.
 #[derive(Debug, Default)]
 pub(crate) struct Compactor {
     chore: Chore,
     pub(super) claims: Mutex<Claims>,
-    /// Segments that could not be read, and until when they are left out: the others are merged without them.
+    /// Unreadable segments, and the time until which merges exclude them.
     damaged: Mutex<BTreeMap<SegmentId, u64>>,
-    /// What was last told of the bytes that wait to be merged.
+    /// The last reported merge debt, in bytes.
     debt: AtomicU64,
-    /// Merges that this node made by itself since somebody last asked for one.
+    /// Automatic merges since the last manual compaction.
     unasked: Mutex<Option<Earlier>>,
     /// Number of [`MergePause`] guards.
     pauses: AtomicU64,
 }
 
-/// A guard under which this node starts no merge of a namespace by itself.
+/// A guard that pauses this node's automatic merges of a namespace.
 #[derive(Debug)]
 pub(super) struct MergePause(Arc<Namespace>);
 
@@ -66,61 +66,61 @@ impl Drop for MergePause {
     }
 }
 
-/// Merges that went before a request to merge, which finds nothing left to do.
+/// Automatic merges that preceded a manual compaction and left it nothing to do.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Earlier {
-    /// Rows that were gone and have left.
+    /// Deleted rows removed.
     pub removed_rows: u64,
-    /// How long ago the last of them ended, milliseconds.
+    /// Milliseconds since the last of them finished.
     pub ago_ms: u64,
 }
 
-/// Which merges are made.
+/// The set of merges to run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Wanted {
-    /// Those that are due.
+    /// Merges that are due under the policy.
     Due,
-    /// All that are no whole ones: they are read often.
+    /// Merges of all segments below whole size, because they are read often.
     Small,
-    /// All that leave fewer segments or no dead rows.
+    /// Every merge that reduces the segment count or removes dead rows.
     All,
 }
 
-/// What came of looking for a merge.
+/// The outcome of a merge attempt.
 #[derive(Debug)]
 enum Merged {
-    /// One was made.
+    /// A merge was committed.
     Done { reason: Reason, removed: u64 },
-    /// There is nothing to merge, or nothing that is free.
+    /// No available segments need merging.
     Nothing,
-    /// What there is to merge is claimed by others, who may be alive.
+    /// Other workers hold unexpired claims on all candidates.
     Busy,
 }
 
-/// What came of a request to merge.
+/// The result of a manual compaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Compacted {
-    /// Why segments were merged: the first reason; `None` where none was.
+    /// The reason for the first merge, or `None` if none ran.
     pub reason: Option<&'static str>,
-    /// Rows that were gone and have left.
+    /// Deleted rows removed.
     pub removed_rows: u64,
-    /// Segments before it.
+    /// Segment count before the compaction.
     pub segments_before: u64,
-    /// Segments after it.
+    /// Segment count after the compaction.
     pub segments_after: u64,
-    /// How long it took, milliseconds.
+    /// Duration in milliseconds.
     pub duration_ms: u64,
-    /// Merges that this node made by itself just before, if the request found nothing left to merge.
+    /// This node's recent automatic merges, if nothing was left to merge.
     pub earlier: Option<Earlier>,
 }
 
 impl Compactor {
-    /// Has merges take a segment again that could not be read.
+    /// Makes a previously unreadable segment eligible for merges again.
     pub(super) fn forget_damaged(&self, segment: SegmentId) {
         self.damaged.lock().remove(&segment);
     }
 
-    /// Remembers a merge that nobody asked for, at `now_ms` of the monotonic clock.
+    /// Records an automatic merge at monotonic time `now_ms`.
     fn note_unasked(&self, removed: u64, now_ms: u64) {
         let mut unasked = self.unasked.lock();
         let before = unasked.as_ref().map_or(0, |earlier| earlier.removed_rows);
@@ -130,7 +130,7 @@ impl Compactor {
         });
     }
 
-    /// The merges that nobody asked for, if the last of them ended a moment ago; forgets them.
+    /// Clears the recorded automatic merges, and returns them if the last was recent.
     fn take_unasked(&self, now_ms: u64) -> Option<Earlier> {
         let mut earlier = self.unasked.lock().take()?;
         earlier.ago_ms = now_ms.saturating_sub(earlier.ago_ms);
@@ -144,13 +144,13 @@ impl Namespace {
         MergePause(Arc::clone(self))
     }
 
-    /// The merge that this node is to start by itself.
+    /// The merge that this node should start automatically.
     pub(super) fn due_merge(&self, view: &View) -> Option<Wanted> {
         let due = view.due_merge(&self.shared.options.compaction);
         due.filter(|_| self.compactor.pauses.load(Ordering::Acquire) == 0)
     }
 
-    /// Sees to it that segments of a view are merged where that is due, unless that is under way already.
+    /// Starts background compaction if a merge is due and none is running.
     pub(super) fn consider_compaction(self: &Arc<Self>, view: &View) {
         if view.state.life != Life::Live || self.shared.shutdown.is_triggered() {
             return;
@@ -163,14 +163,14 @@ impl Namespace {
         }
     }
 
-    /// As `consider_compaction`, for a view that somebody reads: whoever flushed it merges it first, unless he has died.
+    /// Like `consider_compaction`, but delayed for readers, so that the flushing node merges first unless it crashed.
     pub(super) fn consider_compaction_later(self: &Arc<Self>, view: &View) {
         if self.compactor.chore.is_running() {
             return;
         }
         match self.due_merge(view) {
             None => return,
-            // Only who reads knows of it.
+            // Only the reading node knows that this merge is due.
             Some(Wanted::Small) => {}
             Some(Wanted::Due | Wanted::All) => {
                 let now = self.shared.clock.monotonic_ms();
@@ -183,11 +183,11 @@ impl Namespace {
         self.consider_compaction(view);
     }
 
-    /// Makes one merge, after other namespaces of this node; `true` where more may be due.
+    /// Runs one merge under the node-wide permit. Returns `true` if more may be due.
     async fn merge_in_turn(self: &Arc<Self>) -> bool {
         let shutdown = &self.shared.shutdown;
         let Some(wanted) = self.due_merge(&self.view()) else {
-            // Done by somebody else meanwhile.
+            // Another worker merged them meanwhile.
             return self.compactor.chore.end_step(false);
         };
         let merged = tokio::select! {
@@ -206,7 +206,7 @@ impl Namespace {
                 self.compactor.note_unasked(removed, now);
                 self.compactor.chore.rest.note_success();
             }
-            // What is due all the same is claimed, or cannot be read: it is looked at again.
+            // Segments still due are claimed or unreadable, so check again later.
             Ok(Merged::Nothing | Merged::Busy) => {
                 let now = self.shared.clock.monotonic_ms();
                 let again_ms = self.shared.options.claim_patience_ms.max(LOOK_AGAIN_MS);
@@ -218,7 +218,7 @@ impl Namespace {
             Err(error) if error.code() == "namespace_not_found" => gone = true,
             Err(error) => self.note_merge_failure(&error),
         }
-        // What became due meanwhile is for the same task.
+        // The same task handles merges that became due meanwhile.
         let is_over = gone || shutdown.is_triggered() || self.due_merge(&self.view()).is_none();
         self.compactor.chore.end_step(!is_over)
     }
@@ -234,10 +234,10 @@ impl Namespace {
         tracing::warn!(namespace = %self.name, error = %error.chain(), "segments were not merged");
     }
 
-    /// Merges what is due, or all there is, and waits for it.
+    /// Runs the due merges, or a full compaction, and waits for completion.
     ///
-    /// Errors: `NotFound`, `Unavailable`, `OutcomeUnknown`; `Corrupted` naming a damaged object. No document is lost in any
-    /// case. Cancel safe: run on a task of its own, a merge that has begun goes on.
+    /// Errors: `NotFound`, `Unavailable`, `OutcomeUnknown`; `Corrupted` naming the object. No documents are lost. Cancel
+    /// safe when run on its own task: a started merge continues.
     pub(crate) async fn compact(self: &Arc<Self>, if_needed: bool) -> Result<Compacted> {
         let began_ms = self.shared.clock.monotonic_ms();
         let wanted = match if_needed {
@@ -245,7 +245,7 @@ impl Namespace {
             false => Wanted::All,
         };
         if !if_needed {
-            // Rows in the log that are gone leave with what they replaced.
+            // Flush first, so that rows deleted or replaced in the tail are removed too.
             self.flush().await?;
         }
         let before = self.current_view().await?.state.segments.len() as u64;
@@ -290,7 +290,7 @@ impl Namespace {
         })
     }
 
-    /// Makes the merge that is wanted most.
+    /// Runs the highest-priority merge.
     async fn merge_next(self: &Arc<Self>, wanted: Wanted) -> Result<Merged> {
         let began_ms = self.shared.clock.monotonic_ms();
         let (claim, view, job) = match self.claim_merge(wanted).await? {
@@ -332,7 +332,7 @@ impl Namespace {
         })
     }
 
-    /// Leaves a segment that cannot be read out of the next merges.
+    /// Excludes an unreadable segment from upcoming merges.
     fn note_unreadable(&self, error: &Error, view: &View) {
         let unreadable = error.kind() == ErrorKind::Corrupted || is_missing(error);
         if let Some(segment) = segment_in(error, view).filter(|_| unreadable) {
@@ -341,7 +341,7 @@ impl Namespace {
         }
     }
 
-    /// Segments that are left out because they could not be read.
+    /// Segments currently excluded as unreadable.
     fn unreadable(&self) -> BTreeSet<SegmentId> {
         let now = self.shared.clock.monotonic_ms();
         let mut damaged = self.compactor.damaged.lock();
@@ -349,7 +349,7 @@ impl Namespace {
         damaged.keys().copied().collect()
     }
 
-    /// Tells how many bytes wait to be merged, and how many segments there are where that has changed.
+    /// Recomputes the merge debt of a view and updates the gauge.
     pub(super) fn count_debt(&self, view: &View) {
         let debt = match view.state.life {
             Life::Live => pick::debt(&view.state, &self.merge_policy(&view.state)),
@@ -358,13 +358,13 @@ impl Namespace {
         self.set_debt(debt);
     }
 
-    /// When segments of a state are merged: as this node says, but for what the namespace says.
+    /// The node's merge policy with the namespace's overrides.
     pub(super) fn merge_policy(&self, state: &State) -> Policy {
         let compaction = self.shared.options.compaction;
         compaction.of(&state.settings().merging).policy
     }
 
-    /// Tells that so many bytes wait.
+    /// Sets this namespace's share of the merge debt gauge.
     pub(super) fn set_debt(&self, debt: u64) {
         let before = self.compactor.debt.swap(debt, Ordering::AcqRel);
         let gauge = &self.shared.metrics.compaction.debt_bytes;
@@ -372,7 +372,7 @@ impl Namespace {
     }
 }
 
-/// A merge that came to nothing.
+/// The error for a discarded merge.
 fn in_vain(namespace: &Namespace, reason: &str) -> Error {
     Error::unavailable(format!(
         "segments of namespace `{}` were merged in vain: {reason}",

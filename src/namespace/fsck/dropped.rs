@@ -1,4 +1,4 @@
-//! Dropped namespaces: their log must say so. What it held besides is not read.
+//! Checks that the log of a dropped namespace ends with the drop. Its segments are not read.
 
 use super::{Checker, Finding};
 use crate::error::Result;
@@ -7,8 +7,7 @@ use crate::lsm::state::Life;
 use crate::types::{NamespaceId, WalSeq};
 
 impl Checker<'_> {
-    /// Checks that the log of a namespace ends where the record `named_by` says: the log decides, the record
-    /// follows it.
+    /// Checks that the log agrees with the drop record `named_by`. The log is authoritative.
     pub(super) async fn dropped(&mut self, id: NamespaceId, named_by: &str) -> Result<()> {
         self.done.dropped += 1;
         let survey = self.settled(id).await?;
@@ -16,7 +15,7 @@ impl Checker<'_> {
             self.report(finding.clone());
         }
         let why = match &survey.newest {
-            // Damage hides the end, and has been told.
+            // Corruption, already reported, hides the end.
             None => "the end of its log cannot be read",
             Some(newest) if newest.seq == WalSeq(0) => "its log is gone",
             Some(newest) if newest.life == Life::Live => {
@@ -42,7 +41,7 @@ impl Checker<'_> {
         Ok(())
     }
 
-    /// Tells what is left of a namespace that ended for ever, besides what stays.
+    /// Reports the leftovers of a reaped namespace as orphans.
     async fn remains(&mut self, id: NamespaceId, tombstone: &str) -> Result<()> {
         let genesis = path::genesis(id);
         let listed = self.bucket.list(&path::all_of(id), None, None).await?;

@@ -1,4 +1,4 @@
-//! Quarantine markers: what servers found damaged, and whether it still is.
+//! Checks whether the objects named by quarantine markers are still corrupt.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,21 +8,21 @@ use crate::format::path;
 use crate::format::record::{self, Marker};
 use crate::types::NamespaceId;
 
-/// Markers that one check looks at: bounds what it remembers of objects.
+/// Maximum markers per check, to bound memory.
 const MARKERS_MAX: usize = 10_000;
 
-/// What a check knows of an object that a marker names.
+/// The current status of a quarantined object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Marked {
-    /// It is damaged or missing still.
+    /// Still corrupt or missing.
     Damaged,
-    /// It was read and is whole.
+    /// Verified as intact.
     Whole,
-    /// Nothing that was checked refers to it any more.
+    /// No longer referenced by any checked state.
     Unreferenced,
 }
 
-/// Markers, and what became of their objects.
+/// Markers and the status of their objects.
 #[derive(Debug, Default)]
 pub(super) struct Markers {
     /// Keys of markers by the object they name.
@@ -32,14 +32,14 @@ pub(super) struct Markers {
 }
 
 impl Markers {
-    /// Notes that an object was read.
+    /// Records that an object was read.
     pub(super) fn read(&mut self, object: &str) {
         if self.by_object.contains_key(object) {
             self.read.insert(object.to_owned());
         }
     }
 
-    /// Notes that an object is damaged or missing.
+    /// Records that an object is corrupt or missing.
     pub(super) fn bad(&mut self, object: &str) {
         if self.by_object.contains_key(object) {
             self.bad.insert(object.to_owned());
@@ -108,7 +108,7 @@ impl Checker<'_> {
         Ok(())
     }
 
-    /// Tells what became of the objects that markers name, once all has been read.
+    /// Reports the status of each quarantined object at the end of the check.
     pub(super) fn tell_markers(&mut self) {
         let markers = std::mem::take(&mut self.markers);
         for (object, marker) in &markers.by_object {

@@ -1,8 +1,8 @@
-//! Checking a store: every object that a namespace's states refer to is read and hashed again.
+//! Store verification: rereads and hashes every object that a namespace's states reference.
 //!
-//! A check reads only (`repair.rs` is asked for), and holds one piece of one object at a time beside the states. Safe beside running servers: an
-//! object that is gone is judged once more by a fresh state. Read `survey.rs` first; what is referred to is
-//! decided in `format::references`.
+//! A check is read-only (`repair.rs` is opt-in) and holds only the states and one chunk of one object in memory. It is safe
+//! while servers run: a missing object is rechecked against a fresh state. Read `survey.rs` first; `format::references`
+//! decides what is referenced.
 
 mod dropped;
 mod markers;
@@ -27,111 +27,111 @@ use markers::Markers;
 pub use repair::{Repair, check_and_repair};
 use survey::Survey;
 
-/// How often a namespace that changes under the check is looked at again.
+/// Attempts to check a namespace that changes concurrently.
 const TRIES_MAX: u32 = 4;
-/// Keys asked for in one listing request.
+/// Keys per list request.
 const KEYS_A_REQUEST: usize = 1_000;
 
-/// What a check tells, in the order in which it finds it.
+/// A finding of a check, reported in order of discovery.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Finding {
-    /// Stored bytes are not those that were written.
+    /// The stored bytes differ from those written.
     Damaged {
         /// The object.
         object: String,
-        /// Where, what was expected, what was found.
+        /// The location, and the expected and actual values.
         error: String,
     },
-    /// An object that is needed is not there.
+    /// A required object is missing.
     Missing {
         /// The object.
         object: String,
-        /// What needs it.
+        /// The referrer.
         needed_by: String,
     },
-    /// A damaged copy or hint that only saves time: it is passed over, and written again or deleted.
+    /// A corrupt advisory copy or hint. Servers ignore it, and later rewrite or delete it.
     Advisory {
         /// The object.
         object: String,
-        /// What is wrong with it.
+        /// A description of the problem.
         error: String,
     },
-    /// An object that is damaged or missing, and that only states of the past refer to: it goes with them.
+    /// A corrupt or missing object that only historical states reference. It expires with them.
     Past {
         /// The object.
         object: String,
-        /// What is wrong with it.
+        /// A description of the problem.
         error: String,
     },
     /// An object that nothing refers to or ever will: it costs space only.
     Orphan {
         /// The object.
         object: String,
-        /// Its length.
+        /// The object's size.
         bytes: u64,
     },
-    /// A server found an object damaged and marked it.
+    /// A server marked an object as corrupt.
     Quarantined {
         /// The object.
         object: String,
-        /// The marker: it may be removed once the object is whole.
+        /// The marker, which may be removed once the object is intact.
         marker: String,
-        /// What this check knows of the object.
+        /// The object's current status.
         now: Marked,
     },
     /// Objects that are not read.
     Skipped {
-        /// Their prefix.
+        /// The key prefix.
         object: String,
-        /// Why.
+        /// The reason.
         why: String,
     },
 }
 
-/// What a check came to.
+/// The summary of a check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Checked {
-    /// Live namespaces looked at.
+    /// Live namespaces checked.
     pub namespaces: u64,
-    /// Dropped ones whose end was looked at.
+    /// Dropped namespaces whose end of log was checked.
     pub dropped: u64,
     /// Objects read.
     pub objects: u64,
-    /// Their bytes.
+    /// Bytes read.
     pub bytes: u64,
-    /// Findings of damage.
+    /// Findings of corruption.
     pub damaged: u64,
     /// Objects that are missing.
     pub missing: u64,
-    /// Damaged advisory copies and hints.
+    /// Corrupt advisory copies and hints.
     pub advisory: u64,
-    /// Damaged or missing index files that only older states refer to.
+    /// Corrupt or missing objects that only historical states reference.
     pub past: u64,
-    /// Dirty hints, damaged ones included.
+    /// Dirty hints, including corrupt ones.
     pub dirty_hints: u64,
     /// Objects that nothing refers to.
     pub orphans: u64,
-    /// Their bytes.
+    /// Total size of the orphans.
     pub orphan_bytes: u64,
-    /// Objects that servers have marked as damaged.
+    /// Objects that servers have marked as corrupt.
     pub quarantined: u64,
-    /// Those of them that are whole again, or that nothing refers to any more.
+    /// Quarantined objects that are intact again or no longer referenced.
     pub mended: u64,
     /// Prefixes that were not read.
     pub skipped: u64,
 }
 
 impl Checked {
-    /// Whether nothing that is needed is damaged or missing.
+    /// Whether all required objects are present and intact.
     pub fn is_clean(&self) -> bool {
         self.damaged == 0 && self.missing == 0
     }
 }
 
-/// Checks one live namespace, or all and the store's own record, and tells findings as they come.
+/// Checks one live namespace, or all namespaces and the store record, streaming findings to `tell`.
 ///
-/// Of dropped namespaces only the end of the log is looked at; that the rest is not is told. Errors: `NotFound` for the name; `Unavailable` where the store does
-/// not answer: the check has not ended then. Cancel safe: nothing changes.
+/// For dropped namespaces only the end of the log is checked, and the rest is reported as skipped. Errors: `NotFound` for
+/// the name; `Unavailable` if the store fails, leaving the check incomplete. Cancel safe: nothing changes.
 pub async fn check(
     bucket: Arc<dyn Bucket>,
     clock: Arc<dyn Clock>,
@@ -170,19 +170,19 @@ pub async fn check(
     }
 }
 
-/// A check under way.
+/// A check in progress.
 struct Checker<'a> {
     bucket: Arc<dyn Bucket>,
     clock: Arc<dyn Clock>,
     entropy: Arc<dyn Entropy>,
     done: Checked,
     markers: Markers,
-    /// Whether one name is checked, and its markers are read once it is known what it means.
+    /// Whether a single name is checked. Its markers are then loaded once it is resolved.
     only: bool,
     tell: &'a mut (dyn FnMut(&Finding) + Send),
 }
 
-/// What an object turned out to be.
+/// The result of verifying an object.
 enum Verdict {
     Whole,
     Damaged(Error),
@@ -251,7 +251,7 @@ impl Checker<'_> {
         Ok(Some(decode(key, &found.bytes)))
     }
 
-    /// Checks a small object that must be there.
+    /// Checks a small required object.
     async fn small(
         &mut self,
         key: &str,
@@ -323,7 +323,7 @@ impl Checker<'_> {
                     name,
                     format_args!("the birth of `{born}`"),
                 );
-                // One of the two is in the wrong place, and nothing says which.
+                // One of the two is misplaced, but there is no telling which.
                 self.damaged(named_by, &error);
                 self.damaged(&genesis, &error);
             }
@@ -339,7 +339,7 @@ impl Checker<'_> {
         }
         let gone = self.files(&survey).await?;
         if !gone.is_empty() {
-            // Perhaps they were replaced meanwhile: the state that is newest now decides.
+            // They may have been replaced meanwhile, so recheck against the newest state.
             let fresh = self.settled(id).await?;
             for (key, needed_by) in &gone {
                 match fresh.references.contains(key) {
@@ -360,7 +360,7 @@ impl Checker<'_> {
         Ok(())
     }
 
-    /// Surveys until no truncation comes in between.
+    /// Repeats the survey until no truncation interferes.
     async fn settled(&mut self, id: NamespaceId) -> Result<Survey> {
         for last in (0..TRIES_MAX).rev() {
             if let Some(survey) = self.survey(id, last == 0).await? {
@@ -372,7 +372,7 @@ impl Checker<'_> {
         )))
     }
 
-    /// Looks for objects that nothing refers to, and for slots that the log does not run through.
+    /// Finds unreferenced objects and slots that replay did not reach.
     async fn strays(&mut self, id: NamespaceId, survey: &Survey) -> Result<()> {
         let Some(newest) = &survey.newest else {
             return Ok(());
@@ -421,7 +421,7 @@ impl Checker<'_> {
     }
 }
 
-/// Whether an error is about one object and not about the way to the store.
+/// Whether an error concerns an object rather than access to the store.
 fn is_verdict(error: &Error) -> bool {
     error.kind() == ErrorKind::Corrupted || error.code() == "unknown_format"
 }

@@ -1,4 +1,4 @@
-//! The records of names: dense, readable, and which incarnation each name means.
+//! Checks that name records are dense and readable, and resolves each name.
 
 use super::{Checker, Finding, KEYS_A_REQUEST};
 use crate::error::Result;
@@ -11,12 +11,12 @@ struct Current {
     name: NamespaceName,
     newest: u64,
     live: Option<(NamespaceId, String)>,
-    /// Incarnations that were dropped and not brought back, with the records that say so.
+    /// Incarnations dropped and not restored, with their drop records.
     dropped: Vec<(NamespaceId, String)>,
 }
 
 impl Checker<'_> {
-    /// Checks the records of all names or of one, and what they mean; whether a live one was found.
+    /// Checks the records and namespaces of one name or all. Returns whether a live one was found.
     pub(super) async fn names(&mut self, only: Option<&NamespaceName>) -> Result<bool> {
         let prefix = only.map_or_else(|| path::NAMES.to_owned(), path::name_prefix);
         let mut start_after: Option<String> = None;
@@ -96,8 +96,7 @@ impl Checker<'_> {
         Ok(())
     }
 
-    /// Checks the namespace that a name means, once all its records are known; whether there is a record of a
-    /// live one, readable or not.
+    /// Checks a name's namespaces once all its records are read. Returns whether it has a live record, readable or not.
     async fn close(&mut self, name: Option<Current>) -> Result<bool> {
         let Some(name) = name else { return Ok(false) };
         if name.newest == 0 {

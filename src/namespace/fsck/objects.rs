@@ -1,4 +1,4 @@
-//! Files of segments and bitmaps of deletions: read in pieces, hashed, compared with what names them.
+//! Verifies segment files and deletion bitmaps against their references, in chunks.
 
 use super::survey::Survey;
 use super::{Checker, Finding, Verdict, is_verdict};
@@ -11,7 +11,7 @@ use crate::store::{Bucket, GetOutcome};
 use crate::types::ObjectRef;
 
 impl Checker<'_> {
-    /// Checks all that is referred to; gives the objects that are not there, with what needs them.
+    /// Checks all referenced objects. Returns the missing ones with their referrers.
     pub(super) async fn files(&mut self, survey: &Survey) -> Result<Vec<(String, String)>> {
         let all = &survey.references;
         let mut gone = Vec::new();
@@ -25,7 +25,7 @@ impl Checker<'_> {
             };
             let sums = footer.as_ref().map(Footer::index_sums);
             let index = self.file(&segment.index, sums).await?;
-            // Whole by its hash, and still no footer: what was written was wrong.
+            // A matching hash with an unreadable footer means that the file was written incorrectly.
             let index = match (index, &footer) {
                 (Verdict::Whole, None) => match read_footer(&*self.bucket, segment).await {
                     Err(error) if is_verdict(&error) => Verdict::Damaged(error),
@@ -36,7 +36,7 @@ impl Checker<'_> {
             };
             self.judge(survey, &segment.index, named_by, index, &mut gone);
             let path = segment.parquet.path.as_str();
-            // A segment with two index files has its documents once.
+            // A segment with two index files has only one document file.
             if read.replace(path) == Some(path) {
                 continue;
             }
@@ -69,7 +69,7 @@ impl Checker<'_> {
         }
     }
 
-    /// Reads a file twice before it is called damaged: the fault may be on the way.
+    /// Reads a file twice before declaring it corrupt, since corruption may happen in transit.
     async fn file(&mut self, file: &ObjectRef, sums: Option<&BlockSums>) -> Result<Verdict> {
         match self.file_once(file, sums).await? {
             Verdict::Damaged(_) => self.file_once(file, sums).await,
@@ -131,7 +131,7 @@ impl Checker<'_> {
     }
 }
 
-/// Decodes a bitmap whose bytes are those that were written: they may still be no bitmap of its segment.
+/// Decodes a bitmap whose hash matches. It may still be invalid for its segment.
 async fn stored_bitmap(
     bucket: &dyn Bucket,
     object: &ObjectRef,

@@ -1,9 +1,9 @@
-//! Repairing what a check finds, as far as something whole is left to make it from.
+//! Repair of the findings that can be reconstructed from intact data.
 //!
-//! Nothing is ever written over an object that states refer to, unless its loss is accepted (`salvage.rs`). Index files are
-//! made again from the documents, under a claim and by an entry of the log; advisory copies are written with the manifest
-//! of the newest state; name records get the bytes that they had (`name_repair.rs`). Markers of objects that are whole
-//! again, or that nothing refers to, are removed. The rest is told, with what can be done.
+//! A referenced object is never overwritten unless its loss is accepted (`salvage.rs`). Index files are rebuilt from the
+//! documents under a claim and committed to the log. Advisory copies are rewritten with the newest manifest. Name records
+//! are restored byte for byte (`name_repair.rs`). Markers of intact or unreferenced objects are removed. Everything else is
+//! reported with a remedy.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,27 +16,27 @@ use crate::namespace::Engine;
 use crate::store::Bucket;
 use crate::types::NamespaceName;
 
-/// What was done about a finding.
+/// The action taken for a finding.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Repair {
-    /// An index file that was damaged or missing has been built again from the documents, under another key.
+    /// A corrupt or missing index file was rebuilt from the documents under a new key.
     Rebuilt {
-        /// The damaged one.
+        /// The replaced file.
         object: String,
     },
-    /// An advisory copy or a name record has been written again.
+    /// An advisory copy or a name record was rewritten.
     Rewritten {
         /// The object.
         object: String,
     },
-    /// A quarantine marker has been removed: its object is whole again, or nothing refers to it.
+    /// A quarantine marker was removed because its object is intact or unreferenced.
     Unmarked {
         /// The object.
         object: String,
         /// The marker that was removed.
         marker: String,
     },
-    /// A slot of a log has been given up with its documents, as the operator accepted.
+    /// A log slot and its documents were discarded with the operator's consent.
     Lost {
         /// The slot.
         object: String,
@@ -45,16 +45,16 @@ pub enum Repair {
     Left {
         /// The object.
         object: String,
-        /// Why.
+        /// The reason.
         why: String,
     },
 }
 
-/// Checks as `check` does, repairs what can be repaired, and checks again where that changed something.
+/// Runs `check`, repairs what it can, and checks again if anything changed.
 ///
-/// `engine` commits what is to be committed; nothing of it may run in the background. Gives what the last check came to.
-/// With `accept_loss`, slots of logs that cannot be read are given up. Errors: as of `check`; a repair that fails is told.
-/// Cancel safe: what was repaired stays so.
+/// `engine` commits the repairs and must run no background work. Returns the summary of the last check. With `accept_loss`,
+/// unreadable log slots are discarded. Errors: as `check`; failed repairs are reported to `told`. Cancel safe: completed
+/// repairs persist.
 pub async fn check_and_repair(
     engine: &Engine,
     only: Option<&NamespaceName>,
@@ -101,7 +101,7 @@ async fn checked(
     check(bucket, clock, entropy, only, tell).await
 }
 
-/// Keeps what a repair looks at; of orphans there may be very many.
+/// Keeps only findings relevant to repair, since orphans can be numerous.
 fn keep(found: &mut Vec<Finding>, finding: &Finding) {
     match finding {
         Finding::Orphan { .. } | Finding::Skipped { .. } => {}
@@ -109,14 +109,14 @@ fn keep(found: &mut Vec<Finding>, finding: &Finding) {
     }
 }
 
-/// A repair under way.
+/// A repair in progress.
 struct Repairing<'a> {
     engine: &'a Engine,
-    /// The names of incarnations, by a part of their keys; `None` where their birth cannot be read.
+    /// Namespace names by birth record key. `None` if the record is unreadable.
     names: BTreeMap<String, Option<NamespaceName>>,
     /// Names whose advisory copies have been written.
     rewritten: BTreeSet<NamespaceName>,
-    /// Objects of which it has been told why nothing was done.
+    /// Objects already reported as not repaired.
     left: BTreeSet<String>,
     changed: bool,
     accept_loss: bool,
@@ -181,7 +181,7 @@ impl Repairing<'_> {
                 let object = object.to_owned();
                 (self.told)(&Repair::Rebuilt { object });
             }
-            // Mended meanwhile, by a server or by its owner: the check that follows tells.
+            // A server or the operator repaired it meanwhile. The second check confirms that.
             Ok(false) => self.changed = true,
             Err(error) => self.leave(object, &error.chain()),
         }
@@ -245,7 +245,7 @@ impl Repairing<'_> {
         Ok(())
     }
 
-    /// Tells what stays damaged after all, and removes markers that say nothing any more.
+    /// Reports remaining corruption and removes obsolete markers.
     async fn conclude(&mut self, finding: &Finding, checked: &mut Checked) {
         match finding {
             Finding::Damaged { object, .. } | Finding::Missing { object, .. } => {
@@ -288,7 +288,7 @@ impl Repairing<'_> {
     }
 }
 
-/// What its owner can do about an object that nothing whole is left to make again from.
+/// Advice to the operator for an object that cannot be reconstructed.
 fn remedy(kind: KeyKind) -> &'static str {
     match kind {
         KeyKind::Documents | KeyKind::Deletions => {

@@ -12,24 +12,24 @@ use crate::store::GetOutcome;
 use crate::types::{NamespaceId, SlotName, WalSeq};
 use crate::wal::{Wal, WalOptions};
 
-/// What a survey found.
+/// The result of a survey.
 #[derive(Default)]
 pub(super) struct Survey {
-    /// The newest state; `None` where damage hides it.
+    /// The newest state, or `None` if corruption hides it.
     pub(super) newest: Option<State>,
-    /// What the newest state, the manifests and the log between refer to.
+    /// Objects referenced by the newest state, the manifests and the log in between.
     pub(super) references: References,
-    /// What the newest state needs of that, as far as it is known, and those that are pinned: other manifests tell of
-    /// the past, and one that a node wrote late may name what is gone.
+    /// The subset needed by the newest known state and pinned states. Other manifests are historical, and one written late
+    /// may reference deleted objects.
     pub(super) needed: References,
-    /// Damage of manifests and slots, told by the caller: an attempt that was overtaken tells nothing.
+    /// Findings on manifests and slots. The caller reports them, so that a retried attempt reports nothing.
     pub(super) findings: Vec<Finding>,
     /// Slots that were read.
     seen: BTreeMap<SlotName, WalSeq>,
 }
 
 impl Survey {
-    /// Whether only states of the past refer to an object, and none that is pinned.
+    /// Whether only unpinned historical states reference an object.
     pub(super) fn is_past(&self, object: &str) -> bool {
         self.newest.is_some() && self.references.contains(object) && !self.needed.contains(object)
     }
@@ -54,8 +54,8 @@ impl Checker<'_> {
         )
     }
 
-    /// Reads all states there are; `None` where a truncation may have come in between, unless this is the
-    /// `last` try: what is missing then is missing.
+    /// Reads all states. Returns `None` if a truncation may have interfered, except on the `last` attempt, which reports
+    /// missing objects.
     pub(super) async fn survey(&mut self, id: NamespaceId, last: bool) -> Result<Option<Survey>> {
         let mut survey = Survey::default();
         let Some(base) = self.manifests(id, last, &mut survey).await? else {
@@ -65,7 +65,7 @@ impl Checker<'_> {
             });
         };
         if base.life == Life::Reaped {
-            // It stands for all of the log, of which nothing need be there.
+            // The final manifest replaces the log, which may be gone.
             survey.newest = Some(base);
             return Ok(Some(survey));
         }
@@ -73,7 +73,7 @@ impl Checker<'_> {
         let known = base.clone();
         let newest = self.replay(id, base, &mut survey).await?;
         let needs = newest.as_ref().unwrap_or(&known);
-        // What is wrong with it has been told.
+        // Any error was already reported.
         let _ = survey.needed.add_state("the newest state", needs);
         match self.log(id).anchor_holds(anchor).await {
             Ok(true) => survey.newest = newest,
@@ -100,8 +100,8 @@ impl Checker<'_> {
         Ok(Some(survey))
     }
 
-    /// Reads the manifests and the slots that they need; gives the newest readable state, or the one before
-    /// the first slot where there is no manifest.
+    /// Reads the manifests and the slots they need. Returns the newest readable state, or the initial state if there is no
+    /// manifest.
     async fn manifests(
         &mut self,
         id: NamespaceId,
@@ -132,7 +132,7 @@ impl Checker<'_> {
             }
             let pins = newest.as_ref().map(|newest: &State| newest.pins.values());
             if pins.is_some_and(|mut pins| pins.any(|pin| pin.at == state.seq)) {
-                // What is wrong with it has been told.
+                // Any error was already reported.
                 let _ = survey.needed.add_state(key, &state);
             }
             let is_end = state.life == Life::Reaped;
@@ -151,7 +151,7 @@ impl Checker<'_> {
         })
     }
 
-    /// Reads the slots of a manifest's tail; `false` where one is gone and this is not the last try.
+    /// Reads the slots of a manifest's tail. Returns `false` if one is missing, except on the last attempt.
     async fn slots_of(
         &mut self,
         id: NamespaceId,
@@ -162,7 +162,7 @@ impl Checker<'_> {
     ) -> Result<bool> {
         for seq in state.flushed_seq.0 + 1..=state.seq.0 {
             let Some(place) = state.slot_of(WalSeq(seq)) else {
-                continue; // the rules of states say that there is one
+                continue; // state invariants guarantee a slot
             };
             match survey.seen.get(&place) {
                 Some(known) if known.0 == seq => continue,
@@ -180,7 +180,7 @@ impl Checker<'_> {
         Ok(true)
     }
 
-    /// Reads a slot and notes damage; `None` where there is none.
+    /// Reads a slot and records any corruption. Returns `None` if the slot does not exist.
     async fn slot(
         &mut self,
         id: NamespaceId,
@@ -213,7 +213,7 @@ impl Checker<'_> {
         Ok(Some(decoded))
     }
 
-    /// Applies the slots after a state; `None` where one is damaged: nothing after it can be judged.
+    /// Applies the slots after a state. Returns `None` at a corrupt slot, since later ones cannot be validated.
     async fn replay(
         &mut self,
         id: NamespaceId,
@@ -248,7 +248,7 @@ impl Checker<'_> {
         }
     }
 
-    /// Checks a slot that stays although no manifest needs it: other servers catch up by it.
+    /// Checks a slot that is retained only for other servers to catch up.
     pub(super) async fn slot_between(
         &mut self,
         id: NamespaceId,
@@ -260,7 +260,7 @@ impl Checker<'_> {
             return Ok(());
         }
         let mut noted = Survey::default();
-        // One that is gone meanwhile was truncated.
+        // A slot missing since the listing was truncated.
         self.slot(id, place, None, &mut noted).await?;
         for finding in noted.findings {
             self.report(finding);
@@ -268,7 +268,7 @@ impl Checker<'_> {
         Ok(())
     }
 
-    /// Judges a slot that lies after the end of the log as it was read: new since, or behind a hole.
+    /// Checks a slot past the replayed end of the log: it is either new or follows a gap.
     pub(super) async fn gap(
         &mut self,
         id: NamespaceId,
@@ -281,7 +281,7 @@ impl Checker<'_> {
         let next = path::slot(id, newest.next_slot());
         let header = 0..codec::HEADER_BYTES as u64;
         let wal = self.log(id);
-        // Slots are made one after another: a later one stood before this read began.
+        // Slots are created in order, and a later one existed before this read.
         if self.bucket.get_range(&next, header).await?.is_missing()
             && wal.anchor_holds(newest.anchor()).await?
         {

@@ -1,4 +1,4 @@
-//! Checks of stores in memory: clean, damaged, short of objects, with objects too many.
+//! Checks of in-memory stores: clean, corrupt, with missing objects and with extra ones.
 
 mod repair;
 
@@ -202,7 +202,7 @@ async fn check_calls_uploads_of_an_ended_claim_orphans_and_stays_clean() {
     let known = &keys(&bucket, ".parquet").await[0];
     let id = known.split('/').nth(1).expect("the id");
     let id = NamespaceId(id.parse().expect("an id"));
-    // Sequence 1 is no claim that is active; 10,000 is of a claim that this check has not seen.
+    // Seq 1 is not an active claim. Seq 10,000 is a claim that this check has not seen.
     let orphan = path::segment_index(id, WalSeq(1), 0);
     let newer = path::segment_index(id, WalSeq(10_000), 0);
     for key in [&orphan, &newer] {
@@ -282,7 +282,7 @@ async fn check_looks_at_the_end_of_a_dropped_namespace_and_says_what_it_skips() 
         object.ends_with("/seg/") && why.contains("dropped"),
         "{why}"
     );
-    // Its log is read: damage in it is found.
+    // The log is still checked for corruption.
     let slot = keys(&bucket, "/wal/").await.pop().expect("a slot");
     bucket
         .put(&slot, Bytes::from_static(b"torn"))

@@ -1,4 +1,4 @@
-//! Bulk loads that write segments give what the same writes through the log give, whatever happens meanwhile.
+//! Bulk loads into segments are equivalent to logged writes, even under concurrent changes.
 
 use std::ops::Range;
 

@@ -1,4 +1,4 @@
-//! Segments with enough vectors for an index of them: found by their codes, told by their true distances.
+//! Segments with a vector index: rows are found by their codes and returned with exact distances.
 
 use bytes::Bytes;
 use serde_json::json;
@@ -58,7 +58,7 @@ fn nearest(vector: RawValue, exact: bool, filter: Filter) -> Query {
     }
 }
 
-/// The share of the nearest rows that searches find; every row found must be told as the exact search tells it.
+/// Measures recall, asserting that every returned row matches the exact search's result for it.
 async fn recall(
     engine: &Engine,
     vectors: impl Iterator<Item = RawValue>,
@@ -107,7 +107,7 @@ async fn vectors_in_clusters_are_found_through_updates_deletes_and_merges() {
         }
     };
     check(&engine, 3_000, "one segment").await;
-    // Replaced documents are where they moved to, and no longer where they were.
+    // Replaced documents are found only at their new vectors.
     tools::write(&engine, batch(0..1_000, 5)).await;
     let gone: Vec<i64> = (2_000..2_500).collect();
     tools::write(&engine, delete(&gone)).await;
@@ -131,7 +131,7 @@ async fn codes_that_are_searched_often_come_into_memory_whole_and_no_answer_chan
         let view = view(&engine).await;
         let attribute = view.schema.vectors()[0].1.id;
         let is_whole = || view.segments[0].resident_codes(attribute).is_whole();
-        // All rows, many and few of them: clusters are looked through, or the codes of single rows.
+        // Filters matching all, many and few rows cover both cluster probes and per-row code lookups.
         let filters = [0, 50, 97].map(|year| tools::from(year).filter.expect("a filter"));
         let answers = async || {
             let mut found = Vec::new();
@@ -143,7 +143,7 @@ async fn codes_that_are_searched_often_come_into_memory_whole_and_no_answer_chan
             }
             found
         };
-        // It happens behind the answers.
+        // This happens in the background.
         let becomes_whole = async || {
             for _ in 0..30_000 {
                 if is_whole() == fit {
@@ -206,7 +206,7 @@ async fn segments_of_one_merge_share_clusters_and_come_to_be_searched_as_one() {
     };
     let near = |id: u64| numbers(vector(id, 7).into_iter().map(|x| x as f64));
     let of_one_segment = crate::filter::parse(&json!(["id", "Lt", 2_000])).expect("a filter");
-    // All rows, many and few of them: clusters are looked through, or the codes of single rows.
+    // Filters matching all, many and few rows cover both cluster probes and per-row code lookups.
     let filters = [
         (everything(), 8_997),
         (tools::from(50).filter.expect("a filter"), 4_497),
@@ -232,8 +232,7 @@ async fn segments_of_one_merge_share_clusters_and_come_to_be_searched_as_one() {
         }
         join(&engine).await;
     }
-    // Rows without a vector do not make up for those that are gone; and what is kept of a filter that comes again is not what it
-    // chose before.
+    // Rows without a vector do not offset deleted ones, and a repeated filter does not reuse stale matches.
     let has = async |id: u64, filter: &Filter| {
         let vector = numbers(vector(id, 0).into_iter().map(|x| x as f64));
         let found = ask(&engine, nearest(vector, false, filter.clone())).await;
@@ -334,7 +333,7 @@ async fn broad_filter_gets_an_index_in_spare_memory_only_if_it_follows_the_vecto
     }
 }
 
-/// Searches until the codes of all segments are joined, which happens behind the answers, once they are in memory.
+/// Searches until all segments are joined, which happens in the background once their codes are cached.
 async fn join(engine: &Engine) {
     let view = view(engine).await;
     let attribute = view.schema.vectors()[0].1.id;
@@ -378,7 +377,7 @@ async fn clusters_of_joined_segments_are_found_again_after_a_restart() {
     let (key, found) = written(None).await;
     drop(engine);
 
-    // Some rows go into clusters anew, all others are where they were.
+    // Only the unassigned rows are clustered again.
     let mut partly = joined::decode(&key, &found).expect("it is whole");
     partly.assignment.clusters[..10].fill(Assignment::NONE);
     let partly = Bytes::from(joined::encode(&partly));
@@ -396,8 +395,7 @@ async fn clusters_of_joined_segments_are_found_again_after_a_restart() {
     }
 }
 
-/// A point of a sheet of three dimensions that lies bent in very many: its neighbours are in all directions, and clusters
-/// have no gaps between them.
+/// A point on a curved 3-dimensional manifold in a high-dimensional space, which leaves no gaps between clusters.
 fn on_a_sheet(id: u64, dims: usize) -> RawValue {
     let mix = |x: u64| (x ^ (x >> 29)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     let place =
@@ -446,7 +444,7 @@ async fn search_of_one_segment_looks_into_many_clusters_and_misses_no_more_than_
         "{looked_into} of {n_clusters}"
     );
 
-    // Clusters that are read together lose nothing: recall alone would hardly tell.
+    // A batched read of clusters loses no rows. Recall alone would hardly detect that.
     let all: Vec<usize> = (0..n_clusters).collect();
     let codes = reader.cluster_codes(&clusters, &all).await.expect("codes");
     let rows = codes
@@ -459,7 +457,7 @@ async fn search_of_one_segment_looks_into_many_clusters_and_misses_no_more_than_
         assert_eq!((&alone.scan, &alone.rows), (&together.scan, &together.rows));
     }
 
-    // So many that their codes are looked up one by one, and so few that no cluster is looked through.
+    // Enough matches for per-row code lookups, but too few for probing clusters.
     let fortieth = tools::from(39).filter.expect("a filter");
     assert!(clusters.clusters.is_few(105, 20));
     for (filter, matching) in [(everything(), ROWS as usize), (fortieth, 105)] {

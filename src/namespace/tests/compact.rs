@@ -1,4 +1,4 @@
-//! Merges of segments: answers stay, rows that are gone leave, whatever comes in between.
+//! Merges preserve query results and remove deleted rows, even under concurrent changes.
 
 use std::collections::BTreeMap;
 
@@ -18,10 +18,10 @@ mod faults;
 mod garbage;
 mod races;
 
-/// Longer than any step of what goes on in the background takes.
+/// Longer than any background step takes.
 const SETTLED_MS: u64 = 10_000;
 
-/// Merges four segments of a size, and more than six of any.
+/// Merges four segments of similar size, or more than six of any size.
 const POLICY: Policy = Policy {
     fan_in: 4,
     max_segments: 6,
@@ -31,7 +31,7 @@ const POLICY: Policy = Policy {
     dead_rows: 10,
 };
 
-/// An engine that does all work in the order of its tasks, and its clock.
+/// An engine with deterministic task order, and its clock.
 fn engine_at(
     bucket: &Arc<dyn Bucket>,
     seed: u64,
@@ -49,7 +49,7 @@ fn engine_at(
     (Engine::new(world, options), clock)
 }
 
-/// An engine that merges when it is asked to.
+/// An engine that merges only on request.
 fn asked_only(bucket: &Arc<dyn Bucket>, seed: u64) -> Engine {
     asked_by(bucket, seed, POLICY).0
 }
@@ -63,7 +63,7 @@ fn asked_by(bucket: &Arc<dyn Bucket>, seed: u64, policy: Policy) -> (Engine, Arc
     engine_at(bucket, seed, compaction)
 }
 
-/// An engine that merges by itself.
+/// An engine that merges automatically.
 fn by_itself(bucket: &Arc<dyn Bucket>, seed: u64) -> (Engine, Arc<ManualClock>) {
     let compaction = Compaction {
         enabled: true,
@@ -94,7 +94,7 @@ async fn library(engine: &Engine) {
     write(engine, delete(&[125, 0, 119])).await;
 }
 
-/// What queries say, as text.
+/// Query results as text.
 async fn answers(engine: &Engine) -> String {
     let mut text = String::new();
     for query in [from(1_915), from(1_950), by_year(true, 25), all()] {
@@ -117,7 +117,7 @@ fn files_of(view: &View) -> Vec<String> {
     files.collect()
 }
 
-/// Checks the store: nothing is damaged, and of these files alone some are orphans.
+/// Asserts that nothing is corrupt and that all orphans are in `known`.
 async fn only_orphans(bucket: &Arc<dyn Bucket>, known: &[String]) {
     let found = orphans(bucket).await;
     let strange: Vec<_> = found.iter().filter(|key| !known.contains(key)).collect();
@@ -153,7 +153,7 @@ async fn merge_changes_no_answer_on_any_engine() {
         assert_eq!(answers(engine).await, expected);
         assert_eq!(segments(engine).await.len(), 1);
     }
-    // Whoever still reads an older view finds its files, and the same rows.
+    // An older view still finds its files and the same rows.
     let handle = handle(&other).await;
     assert_eq!(handle.live_rows(&old).await.expect("rows"), old_live);
     let fresh = handle.live_rows_without(&old, &Default::default()).await;
@@ -161,7 +161,7 @@ async fn merge_changes_no_answer_on_any_engine() {
     only_orphans(&bucket, &inputs).await;
     assert_eq!(compact(&engine).await.reason, None, "nothing is left to do");
 
-    // What the tail killed dies in the output with the next flush.
+    // The next flush applies the tail's deletions to the output.
     flush(&other).await;
     for engine in [&engine, &other, &asked_only(&bucket, 4)] {
         assert_eq!(answers(engine).await, expected);
@@ -188,7 +188,7 @@ async fn few_segments_are_merged_once_many_queries_without_a_write_looked_into_t
         sleep_ms(SETTLED_MS).await;
     }
     ask(999).await;
-    // Reads of what is gone do not count.
+    // Reads of a replaced view do not count.
     write(&engine, upsert([(0, 7)])).await;
     ask(999).await;
     assert_eq!(segments(&engine).await.len(), 2);
@@ -250,7 +250,7 @@ async fn namespace_that_wants_no_merges_has_none_until_that_is_left_to_its_serve
     let left = segments(&engine).await.len();
     assert!(left <= 2, "{left} segments");
     assert_eq!(rows(&engine).await.len(), 21);
-    // A server that is not to merge does not, whatever the namespace wants.
+    // A namespace cannot enable merging on a server that disables it.
     let stats = asked_only(&bucket, 2).stats(&name()).await;
     assert!(!stats.expect("an answer").compaction.enabled);
 }
@@ -441,7 +441,7 @@ async fn merge_into_several_segments_cuts_them_by_id() {
     orphans(&bucket).await;
 }
 
-/// Says whether filters may name `year`, or drops it.
+/// A schema change that sets whether `year` is filterable, or drops it.
 fn years(filterable: Option<bool>) -> SchemaSpec {
     let Some(filterable) = filterable else {
         return SchemaSpec {
@@ -475,7 +475,7 @@ async fn merge_has_the_indexes_that_are_wanted_now_and_no_attribute_that_was_dro
         let old = view(&engine).await;
         let year = old.schema.get("year").expect("it is there").id;
         assert!(old.state.segments.iter().all(|one| one.unindexed == [year]));
-        // While indexes are not built one by one.
+        // Block index builds.
         let turn = engine.shared.index_builds.acquire().await;
         let change = years((!dropped).then_some(true));
         engine

@@ -1,4 +1,4 @@
-//! Queries that may do without what cannot be read: what they answer, and that nothing dead comes back.
+//! Degraded queries skip unreadable segments without resurrecting deleted rows.
 
 use bytes::Bytes;
 
@@ -6,7 +6,7 @@ use super::*;
 use crate::format::deletions::INLINE_BYTES_MAX;
 use crate::query::reply::Reply;
 
-/// Rows of the first segment: the bitmap of every second of them is an object of its own.
+/// Rows in the first segment: enough that a bitmap of every second row is not inlined.
 const ROWS: i64 = 2 * INLINE_BYTES_MAX as i64;
 
 type Rows = Vec<(u64, i64)>;
@@ -68,14 +68,14 @@ async fn get(bucket: &Arc<dyn Bucket>, key: &str) -> Bytes {
     found.expect("it is there")
 }
 
-/// What is done to an object.
+/// A kind of corruption to inject.
 #[derive(Debug, Clone, Copy)]
 enum Harm {
-    /// Every byte is another.
+    /// Every byte is changed.
     Flipped,
-    /// The last byte is another: of an index file, its footer.
+    /// The last byte is changed, which in an index file is part of the footer.
     End,
-    /// It is gone.
+    /// The object is deleted.
     Gone,
 }
 
@@ -94,7 +94,7 @@ async fn harm(bucket: &Arc<dyn Bucket>, key: &str, how: Harm) -> Bytes {
     whole
 }
 
-/// The year that rows of each segment have, by its order: where a row lies is told by it.
+/// The year of all rows in a segment, which identifies a row's segment.
 fn home(segment: usize) -> i64 {
     segment as i64 + 1
 }
@@ -117,12 +117,12 @@ async fn query_with_a_damaged_segment_is_an_error_unless_it_allows_to_lack_its_r
             let case = format!("{key}: {how:?}");
             let bytes = harm(&bucket, &key, how).await;
             let engine = engine_on(Arc::clone(&bucket), 7);
-            // Index files are not built again meanwhile.
+            // Block index rebuilds.
             let _turn = engine.shared.index_builds.acquire().await;
             let refused = engine.query(&name(), all()).await;
             let may_be_whole = key.ends_with(".parquet") && matches!(how, Harm::End);
             if may_be_whole && let Ok(reply) = &refused {
-                // The end of the documents is a footer that the index file has too: it is not read.
+                // The Parquet footer is never read, since the index file has a copy.
                 assert_eq!(rows_of(reply), whole, "{case}");
                 bucket.put(&key, bytes).await.expect("a put");
                 continue;
@@ -145,7 +145,7 @@ async fn query_with_a_damaged_segment_is_an_error_unless_it_allows_to_lack_its_r
                 assert_eq!(reply.coverage.rows_total, expected.len() as u64, "{case}");
             }
             bucket.put(&key, bytes).await.expect("a put");
-            // It goes on by itself once the object is right again.
+            // Queries recover once the object is restored.
             let reply = engine.query(&name(), may_lack()).await.expect(&case);
             assert_eq!(
                 (rows_of(&reply), reply.degraded),
@@ -191,7 +191,7 @@ async fn flush_of_a_namespace_with_a_damaged_segment_fails_and_loses_nothing() {
     let _turn = engine.shared.index_builds.acquire().await;
     let reply = engine.query(&name(), may_lack()).await.expect("a reply");
     assert!(reply.degraded.is_some());
-    // What the tail deletes in it cannot be known: a flush must not forget that.
+    // The tail's deletions in this segment cannot be resolved, and a flush must not lose them.
     let error = engine.flush(&name()).await.expect_err("it cannot be read");
     assert_eq!(error.code(), "data_corrupt");
     bucket.put(key, bytes).await.expect("a put");

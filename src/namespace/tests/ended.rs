@@ -1,4 +1,4 @@
-//! Deleted namespaces: they come back within the grace, and leave nothing but their tombstone after it.
+//! Deleted namespaces can be restored within the grace period, and leave only a tombstone after it.
 
 use super::tools::{count_of, flush, orphans, write};
 use super::*;
@@ -13,7 +13,7 @@ use crate::store::fault::FaultRates;
 use crate::store::{Resolved, StoreKind};
 use crate::types::NamespaceId;
 
-/// An engine that keeps deleted namespaces for so long, and does nothing by itself.
+/// An engine with the given undelete period and no background work.
 fn keeping(bucket: &Arc<dyn Bucket>, seed: u64, undelete_grace_ms: u64) -> Engine {
     let options = EngineOptions {
         history_ms: 0,
@@ -64,7 +64,7 @@ async fn namespace_deleted_by_mistake_comes_back_as_it_was() {
         assert_eq!(orphans(&bucket).await, Vec::<String>::new());
         let page = a.list("", None, 10).await.expect("a page");
         assert_eq!(page.names, [name()]);
-        // What was brought back is no more marked.
+        // A restored namespace loses its marker.
         let never = keeping(&bucket, 4, 0);
         assert_eq!(
             never.reap(true).await.expect("a dry run"),
@@ -109,7 +109,7 @@ async fn namespace_past_its_grace_leaves_its_birth_and_its_end_and_the_name_is_f
     assert_eq!((told.namespaces, told.objects), (1, n_keys - 1));
     assert_eq!(keys_of(&bucket, id).await.len() as u64, n_keys);
     let reaped = reap(&engine).await;
-    // With the slot that its end took.
+    // Includes the slot that ended the log.
     assert_eq!((reaped.namespaces, reaped.objects), (1, n_keys));
     let left = keys_of(&bucket, id).await;
     assert_eq!(left.len(), 2, "{left:?}");
@@ -119,7 +119,7 @@ async fn namespace_past_its_grace_leaves_its_birth_and_its_end_and_the_name_is_f
         (error.code(), error.kind()),
         ("namespace_reaped", ErrorKind::Gone)
     );
-    // Once nothing is left to do, its mark goes too.
+    // The marker is deleted last.
     assert_eq!(reap(&engine).await, Reaped::default());
     assert_eq!(
         bucket
@@ -130,7 +130,7 @@ async fn namespace_past_its_grace_leaves_its_birth_and_its_end_and_the_name_is_f
     );
     let error = stale.query(&name(), all()).await.expect_err("gone");
     assert_eq!(error.code(), "namespace_not_found");
-    // A writer that slept all the while writes to a new incarnation.
+    // A stale writer writes to a new incarnation.
     write(&stale, upsert([(5, 50)])).await;
     assert_eq!(rows(&engine).await, [(5, 50)]);
     assert_eq!(orphans(&bucket).await, Vec::<String>::new());
@@ -166,7 +166,7 @@ async fn reader_whose_files_went_with_the_namespace_is_told_that_it_is_gone() {
         reader.list("", None, 10).await.expect("a page").names,
         [name()]
     );
-    // It has the view and none of the files.
+    // The reader has the view but has cached no files.
     super::tools::handle(&reader).await;
     engine.delete(&name()).await.expect("dropped");
     reap(&engine).await;
@@ -225,7 +225,7 @@ async fn namespace_that_an_older_version_half_restored_ends_after_all() {
     let undrop = |_| Entry::Undrop { record: None };
     let undropped = half.commit_alone(Life::Dropped, undrop).await;
     undropped.expect("a commit");
-    // Nothing names it: it ends again, and what is left of it goes.
+    // The unnamed log is dropped again, then reaped.
     assert_eq!(reap(&engine).await.waiting, 1);
     assert_eq!(reap(&engine).await.namespaces, 1);
     assert_eq!(keys_of(&bucket, id).await.len(), 2);
@@ -274,7 +274,7 @@ async fn ends_and_returns_on_a_store_that_fails_come_out_whole() {
         for _ in 0..4 {
             let _ = engine.undelete(&name()).await;
         }
-        // Whatever they said: it is there as it was, or it can be brought back so.
+        // Whatever the outcomes, the namespace is intact or can be restored intact.
         match calm.query(&name(), all()).await {
             Ok(_) => returned += 1,
             Err(error) => {
@@ -332,7 +332,7 @@ async fn undelete_that_died_half_way_is_finished_by_whoever_asks_next() {
     let restored = NameRecord::Restored { namespace: id };
     let put = names::put_record(&*bucket, &name(), 3, restored).await;
     assert_eq!(put.expect("a record"), Resolved::Ours);
-    // One that had it open and one that had not: both serve the same namespace.
+    // Nodes with and without an open handle serve the same namespace.
     write(&stale, upsert([(8, 80)])).await;
     assert_eq!(rows(&engine).await.len(), expected.len() + 1);
     let error = engine.undelete(&name()).await.expect_err("it is back");

@@ -1,26 +1,26 @@
-//! Flushers that stall: what others commit meanwhile is kept, and what they commit late means nothing.
+//! Fencing of stalled flushers: concurrent commits survive, and the late commit has no effect.
 
 use super::*;
 use crate::namespace::Flushed;
 use crate::store::fault::{Pause, Point};
 use crate::types::{Clock, limits};
 
-/// Two engines on one bucket; the first has written documents 1 and 2 and stands still in its flush, at the
-/// next create whose key contains `at`.
+/// Two engines on one bucket. The first has written documents 1 and 2, and its flush is paused at the next create whose key
+/// contains `at`.
 struct Stalled {
     bucket: Arc<dyn Bucket>,
     first: Arc<Engine>,
     flushing: tokio::task::JoinHandle<crate::error::Result<Flushed>>,
     pause: Pause,
     other: Engine,
-    /// The clock of the other.
+    /// The second engine's clock.
     clock: Arc<ManualClock>,
 }
 
 async fn stalled_at(at: &str) -> Stalled {
     let bucket = memory();
     let faulty = Arc::new(Faulty::scripted(Arc::clone(&bucket), []));
-    // Threads would leave this task idle, and idle time passes at once.
+    // Compute threads would leave this task idle, which auto-advances the paused clock.
     let inline = |bucket, seed| World {
         compute: Arc::new(ComputePool::inline()),
         ..world_on(bucket, seed)
@@ -33,7 +33,7 @@ async fn stalled_at(at: &str) -> Stalled {
         .expect("a commit");
     let pause = faulty.pause(Point::BeforeCreate, at);
     let flusher = Arc::clone(&first);
-    // A task, so that the flush stands still while this test goes on.
+    // Spawn the flush so that the test continues while it is paused.
     #[allow(clippy::disallowed_methods)]
     let flushing = tokio::spawn(async move { flusher.flush(&name()).await });
     pause.reached().await;
@@ -53,12 +53,12 @@ async fn stalled_at(at: &str) -> Stalled {
 }
 
 impl Stalled {
-    /// The other node takes the claim for dead and flushes.
+    /// The other node expires the claim and flushes.
     async fn flush_by_other(&self) {
         let books = name();
         let flushing = self.other.flush(&books);
         let passing = async {
-            // The other has to see the claim before its patience can end.
+            // The timeout starts only when the other node sees the claim.
             while self.other.describe(&books).await.is_err() {}
             tokio::task::yield_now().await;
             self.clock.advance_ms(limits::CLAIM_PATIENCE_MS);
@@ -67,7 +67,7 @@ impl Stalled {
         assert!(matches!(flushed, Ok(Flushed::Done(_))), "{flushed:?}");
     }
 
-    /// Lets the first go on, and gives what its flush came to.
+    /// Resumes the first flush and returns its outcome.
     async fn wake(&mut self) -> crate::error::Result<Flushed> {
         self.pause.release();
         (&mut self.flushing).await.expect("no panic")
@@ -107,7 +107,7 @@ async fn flusher_that_wakes_after_others_flushed_commits_nothing() {
     }
 }
 
-// In real time: paused, an idle moment would bring the flush by age.
+// Uses real time: a paused clock would auto-advance to the age-based flush.
 #[tokio::test]
 async fn rows_written_while_a_flush_uploads_stay_in_the_log_and_open_again() {
     for at in STAGES {

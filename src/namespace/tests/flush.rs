@@ -11,7 +11,7 @@ use crate::store::StoreKind;
 use crate::store::dated::Dated;
 use crate::types::limits;
 
-/// What must be there, by id.
+/// The expected documents, by id.
 type Model = BTreeMap<u64, i64>;
 
 fn expected(model: &Model) -> Vec<(u64, i64)> {
@@ -193,7 +193,7 @@ async fn condition_of_an_engine_that_opened_again_looks_at_what_was_flushed_mean
     let written = writer.write(&name(), upsert([(2, 1_995)]), None).await;
     written.expect("a commit");
     writer.flush(&name()).await.expect("a flush");
-    // What an append leaves behind whose outcome could not be resolved.
+    // Simulate an append with an unresolved outcome.
     let open = stale.registry.find(&name()).await.expect("an answer");
     *open.expect("it is open").log.lock().await = None;
     let mut batch = upsert([(1, 5), (2, 6)]);
@@ -313,8 +313,7 @@ async fn truncates_behind(url: &'static str, hours: i64) {
     let options = small_blocks();
     let mut model = Model::new();
     let mut slots_at = Vec::new();
-    // Six flushes in each grace, each of which raises the floor, and each by another
-    // engine: none stays for as long as the grace.
+    // Six flushes per grace period, each raising the floor. Each uses a new engine, so none outlives the grace period.
     for round in 0..15 {
         let engine = engine_with(Arc::clone(&bucket), round + 1, options.clone());
         churn(&engine, &mut model, round, 8).await;
@@ -345,7 +344,7 @@ async fn log_of_a_namespace_left_alone_is_deleted_by_a_later_look() {
     writer.finish().await;
     let slots = async || count_of(&*bucket, "/wal/").await;
     let loaded = slots().await;
-    // What is none of ours stops nothing.
+    // An unrecognized object does not block cleanup.
     let listed = bucket.list("ns/", None, None).await.expect("a listing");
     let head = listed
         .iter()
@@ -359,7 +358,7 @@ async fn log_of_a_namespace_left_alone_is_deleted_by_a_later_look() {
     let look = async || looker.look_for_waiting(&name()).await.expect("a look");
     assert_eq!(look().await, None);
     assert!(slots().await >= loaded, "not within the hour");
-    // The floors of one minute share the mark of the first, so the last has to wait twice.
+    // Floors within one minute share the first one's marker, so the last has to wait twice.
     for _ in 0..2 {
         dated.pass_ms(2 * 60 * 60 * 1_000);
         assert_eq!(look().await, None);
@@ -396,7 +395,7 @@ async fn flush_that_cannot_succeed_lets_the_log_grow_no_more() {
         ..EngineOptions::default()
     };
     let engine = Engine::new(world, options);
-    // The index file is not built again meanwhile.
+    // Block index rebuilds.
     let _turn = engine.shared.index_builds.acquire().await;
     engine
         .write(&name(), upsert([(1, 10)]), None)
@@ -404,7 +403,7 @@ async fn flush_that_cannot_succeed_lets_the_log_grow_no_more() {
         .expect("a commit");
     let slots = async || count_of(&*bucket, "/wal/").await;
     let written = slots().await;
-    // Ten minutes, in each second of which somebody asks for a flush.
+    // Request a flush every second for ten minutes.
     for _ in 0..600 {
         engine
             .write(&name(), delete(&[77]), None)
@@ -556,7 +555,7 @@ async fn index_is_up_to_date_soon_after_a_client_looked() {
     sleep_ms(3_000).await;
     assert_eq!(unindexed().await, 0);
 
-    // One who looks again and again costs a flush every half minute, not a segment for every write.
+    // A polling client causes one flush every 30 seconds, not a segment per write.
     add(2).await;
     for _ in 0..25 {
         engine.bring_up_to_date(&name());

@@ -1,4 +1,4 @@
-//! The fresh form of commits and strong reads: one request while the store's clock vouches for the proof.
+//! The fast path of commits and strong reads: one request while the proof is fresh by the store's clock.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ const BEGIN_MS: i64 = 1_700_000_000_000;
 const SECOND_MS: i64 = 1_000;
 const MINUTE_MS: i64 = 60 * SECOND_MS;
 
-/// A store with a clock, counted, and its parts.
+/// A store with a clock and request counting, and its layers.
 struct Store {
     dated: Arc<Dated>,
     faulty: Arc<Faulty>,
@@ -68,7 +68,7 @@ async fn write(engine: &Engine, id: i64) {
         .expect("a commit");
 }
 
-/// Runs a read beside what must happen in the middle of it; a read that ends without it fails the test.
+/// Runs `middle` during `read`. Fails if the read finishes first.
 async fn beside<T>(read: impl Future<Output = T>, middle: impl Future<Output = ()>) -> T {
     let (mut read, mut middle) = (pin!(read), pin!(middle));
     match select(&mut middle, &mut read).await {

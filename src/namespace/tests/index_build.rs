@@ -1,4 +1,4 @@
-//! Attributes that become filterable once segments are there: answers stay, indexes come by themselves.
+//! Attributes made filterable after a flush: results are unchanged, and indexes are built automatically.
 
 use std::collections::BTreeMap;
 
@@ -11,10 +11,10 @@ use crate::store::fault::Point;
 use crate::types::document::{AttributeSpec, DeleteByFilter, SchemaSpec};
 use crate::types::{AttributeType, ScalarType, limits};
 
-/// Longer than any step of what goes on in the background takes.
+/// Longer than any background step takes.
 pub(super) const SETTLED_MS: u64 = 10_000;
 
-/// An engine that does all work in the order of its tasks, and its clock.
+/// An engine with deterministic task order, and its clock.
 pub(super) fn engine_at(bucket: &Arc<dyn Bucket>, seed: u64) -> (Engine, Arc<ManualClock>) {
     let mut world = world_on(Arc::clone(bucket), seed);
     let clock = Arc::new(ManualClock::new(Timestamp(1_700_000_000_000)));
@@ -23,7 +23,7 @@ pub(super) fn engine_at(bucket: &Arc<dyn Bucket>, seed: u64) -> (Engine, Arc<Man
     (Engine::new(world, EngineOptions::default()), clock)
 }
 
-/// Says whether filters may name `year`.
+/// A schema change that sets whether `year` is filterable.
 fn years(filterable: bool) -> SchemaSpec {
     let spec = AttributeSpec {
         filterable: Some(filterable),
@@ -74,7 +74,7 @@ fn counts() -> Questions {
     }
 }
 
-/// What queries that need the index say, as text.
+/// Results of queries that need the index, as text.
 async fn answers(engine: &Engine) -> String {
     let mut text = String::new();
     for query in [from(1_905), from(1_950), by_year(true, 25), all()] {
@@ -85,7 +85,7 @@ async fn answers(engine: &Engine) -> String {
     text + &format!("{:?}", counted.found)
 }
 
-/// How many segments lack an index, by what their index files say.
+/// Counts the segments whose index file lacks an index.
 async fn lacking(engine: &Engine) -> usize {
     let view = view(engine).await;
     let year = view.schema.get("year").expect("it is there");
@@ -110,7 +110,7 @@ async fn attribute_made_filterable_is_indexed_by_itself_and_answers_stay() {
     );
     let (other, _) = engine_at(&bucket, 2);
     assert_eq!(lacking(&other).await, 3);
-    // While another namespace has the turn, documents are read.
+    // While the build permit is held, queries scan the documents.
     let turns = (
         engine.shared.index_builds.acquire().await,
         other.shared.index_builds.acquire().await,
@@ -129,7 +129,7 @@ async fn attribute_made_filterable_is_indexed_by_itself_and_answers_stay() {
     }
     let stats = &view(&engine).await.state.segments[2].stats;
     assert_eq!(stats.attributes.len(), 1, "it may be passed over");
-    // Both engines were free at the same moment: a claim keeps one from the other's work.
+    // Both engines started at once, and claims prevented duplicate work.
     let files = count_of(&*bucket, ".idx").await;
     assert_eq!(files, 3 + 3);
     orphans(&bucket).await;
@@ -176,7 +176,7 @@ async fn index_that_a_dead_engine_left_is_built_by_the_next_that_is_asked() {
         assert_eq!(lacking(&next).await, 0, "{lost}");
         assert_eq!(answers(&next).await, expected, "{lost}");
         assert_eq!(answers(&engine_at(&bucket, 4).0).await, expected, "{lost}");
-        // Manifests may refer to the first files still; nothing ever did to the one that was not committed.
+        // Manifests may still reference the original files, but never the uncommitted one.
         let found = orphans(&bucket).await;
         assert_eq!(found.len(), uploads, "{lost}: {found:?}");
     }
@@ -228,7 +228,7 @@ async fn flush_while_an_index_is_built_applies_as_the_build_does() {
     let pause = faulty.pause(Point::BeforeCreate, ".idx");
     make_filterable(&engine).await;
     pause.reached().await;
-    // Rows of the segment that is being built go, and a new segment comes.
+    // Delete rows of the segment being indexed, and add a segment.
     write(&engine, delete(&[0, 1, 2])).await;
     write(&engine, upsert([(10, 2_001), (300, 2_002)])).await;
     flush(&engine).await;
@@ -254,7 +254,7 @@ async fn builds_of_two_engines_for_one_segment_come_to_one() {
     let pause = faulty.pause(Point::AfterCreate, ".idx");
     make_filterable(&slow).await;
     pause.reached().await;
-    // Taken for dead, though it is only slow.
+    // The slow builder's claim expires.
     let (quick, clock) = engine_at(&bucket, 2);
     let expected = answers(&quick).await;
     sleep_ms(SETTLED_MS).await;
@@ -343,7 +343,7 @@ async fn damaged_documents_keep_their_segment_from_an_index_and_no_other() {
     let slots = count_of(&*bucket, "/wal/").await;
     let failures = || engine.shared.metrics.index_build.failures_total.get();
     assert_eq!(failures(), 1);
-    // Ten minutes of queries: tried again now and then, and nothing is claimed for it.
+    // Ten minutes of queries cause occasional retries but no claims.
     for _ in 0..600 {
         view(&engine).await;
         sleep_ms(1_000).await;
@@ -405,14 +405,14 @@ async fn query_that_would_look_at_too_many_rows_one_by_one_is_refused_until_the_
             .map(|(name, fact)| (*name, fact.as_str()));
         assert_eq!(found.collect::<Vec<_>>(), details);
     }
-    // What needs no index of it is answered.
+    // Queries that do not need the index succeed.
     engine.query(&name(), few(all())).await.expect("a reply");
     let explained = Questions {
         explain: true,
         ..Questions::from(few(from(3)))
     };
     engine.ask(&name(), &explained).await.expect("a plan");
-    // A row fewer is few enough.
+    // One row fewer is within the limit.
     write(&engine, delete(&(0..11).collect::<Vec<_>>())).await;
     flush(&engine).await;
     engine.query(&name(), few(from(3))).await.expect("a reply");

@@ -1,4 +1,4 @@
-//! Writes and queries of tests, told as JSON.
+//! Helpers that express test writes and queries as JSON.
 
 use serde_json::Value as Json;
 
@@ -32,7 +32,7 @@ pub(super) fn upsert_json(rows: &Json, metric: Option<DistanceMetric>) -> WriteB
     }
 }
 
-/// What a schema says of one attribute that has no options.
+/// The spec of an attribute without options.
 pub(super) fn plain(kind: &str) -> AttributeSpec {
     AttributeSpec::plain(AttributeType::parse(kind).expect("a legal type"))
 }

@@ -1,4 +1,4 @@
-//! Beginnings and ends: opens that take long, drops that meet faults or another incarnation.
+//! Lifecycle races: slow opens, and drops that hit faults or another incarnation.
 
 use super::*;
 use crate::store::StoreKind;

@@ -1,4 +1,4 @@
-//! Quarantine markers: once for each object, and never in the way.
+//! Quarantine markers are written once per object and never block requests.
 
 use bytes::Bytes;
 
@@ -12,7 +12,7 @@ async fn keys(bucket: &Arc<dyn Bucket>, part: &str) -> Vec<String> {
     keys.filter(|key| key.contains(part)).collect()
 }
 
-/// A flushed namespace whose documents are damaged; gives their key.
+/// Creates a flushed namespace with a corrupt document file and returns the file's key.
 async fn damaged(bucket: &Arc<dyn Bucket>) -> String {
     let engine = engine_on(Arc::clone(bucket), 1);
     let books = (0..50).map(|id| (id, 1_900 + id));

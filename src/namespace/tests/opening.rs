@@ -1,4 +1,4 @@
-//! What a cold open costs: requests and bytes that follow from the tail and the number of segments, not of rows.
+//! Cold open cost: requests and bytes scale with the tail and the segment count, not the row count.
 
 use super::*;
 use crate::namespace::Flushed;
@@ -40,7 +40,7 @@ impl Stored {
         engine_on(Arc::clone(&self.bucket) as Arc<dyn Bucket>, 2)
     }
 
-    /// What a query costs, and the last sequence it saw.
+    /// Returns a query's store requests and the seq it saw.
     async fn cost(&self, engine: &Engine, query: Query, rows: usize) -> (StoreCounts, u64) {
         let before = self.bucket.snapshot();
         let reply = engine.query(&name(), query).await.expect("a reply");
@@ -78,7 +78,7 @@ fn nearest() -> Query {
     }
 }
 
-/// Requests beside the probe, and beside the one for ids of the best: they may lie in a block that is there.
+/// Requests excluding the probe and the read of the winners' ids, whose block may be cached.
 fn footers_and_pages(cost: &StoreCounts) -> u64 {
     let beside_probe = cost.requests() - 2;
     beside_probe - beside_probe % 2
@@ -90,7 +90,7 @@ async fn cold_open_costs_names_state_and_tail_whatever_the_rows() {
     for rows_each in [10, 10_000] {
         let stored = Stored::of(rows_each).await;
         let engine = stored.engine();
-        // What opening proves is as fresh as the query asks for.
+        // The proof from opening is fresh enough for the query.
         let (open, seq) = stored.cost(&engine, newest(), TAIL as usize).await;
         let (again, _) = stored.cost(&engine, newest(), TAIL as usize).await;
         let probe = (again.get, again.get_range, again.requests());
@@ -104,7 +104,7 @@ async fn cold_open_costs_names_state_and_tail_whatever_the_rows() {
         assert_eq!(open.requests(), 1 + 2 + slots + 1 + anchors, "{open:?}");
         assert!(open.read_bytes < 16 << 10, "{open:?}");
         costs.push(open);
-        // Nothing was asked of the segments: their footers are.
+        // No segment has been read yet, so this query reads the footers.
         let (first, _) = stored.cost(&engine, nearest(), 3).await;
         let pieces = 2 * SEGMENTS as u64;
         assert_eq!(footers_and_pages(&first), pieces, "{first:?}");

@@ -1,4 +1,4 @@
-//! Pages of one state, on the node that began them and on any other; states of the past.
+//! Pagination over one state, on the original node and on others, and historical reads.
 
 use super::tools::{by_year, count_of, flush, write};
 use super::*;
@@ -75,7 +75,7 @@ async fn pages_are_of_one_state_whatever_is_written_between_them() {
         let everything = ids(everything.expect("an answer"));
         let (mut found, mut cursor, mut step) = (Vec::new(), None, 0);
         loop {
-            // Pages go on at any node.
+            // Pagination can continue on any node.
             let reader = if step % 3 == 1 { &b } else { &a };
             let asked = page(query.clone(), limit, cursor);
             let mut answers = reader.ask(&name(), &asked).await.expect("a page");
@@ -155,7 +155,7 @@ async fn state_of_the_past_is_read_from_the_log_by_a_node_that_never_had_it() {
             flush(&writer).await;
         }
     }
-    // The newest first, so that states are not taken from what came before.
+    // Newest first, so that no state is derived from a cached earlier one.
     let world = world_on(bucket, 2);
     let metrics = Arc::clone(&world.metrics);
     // A merge would make a state that is newer than all of them.
@@ -174,7 +174,7 @@ async fn state_of_the_past_is_read_from_the_log_by_a_node_that_never_had_it() {
         assert_eq!(answers.coverage.as_of_seq, *seq);
         assert_eq!(ids(answers), *expected, "at {seq}");
     }
-    // Of the newest state there is no need; the others are read once, and kept.
+    // The newest state is already open. The others are read once and cached.
     assert_eq!(opened(), seen.len() as u64 - 1);
     let future = reader.ask(&name(), &at(all(), WalSeq(9_999))).await;
     let error = future.expect_err("it is not there yet");
@@ -208,7 +208,7 @@ async fn state_beyond_the_log_is_gone_and_says_so() {
     let bucket = memory();
     let options = EngineOptions {
         keep_blocks: 0,
-        // The log is for the requests to write.
+        // Only the test's requests should append to the log.
         compaction: Compaction {
             enabled: false,
             ..Compaction::default()
@@ -227,7 +227,7 @@ async fn state_beyond_the_log_is_gone_and_says_so() {
     for step in 0..12 {
         change(&writer, step).await;
     }
-    // Who has the state in memory still answers.
+    // A node with the state cached still serves it.
     let asked = page(all(), 10, Some(cursor));
     let rows = ids(writer.ask(&name(), &asked).await.expect("a page"));
     assert_eq!(rows.first(), Some(&11));
@@ -246,7 +246,7 @@ async fn log_of_the_history_stays_and_goes_with_the_next_look_once_that_is_over(
     world.clock = Arc::clone(&clock) as Arc<dyn crate::types::Clock>;
     let options = EngineOptions {
         keep_blocks: 0,
-        // The log is for the requests to write.
+        // Only the test's requests should append to the log.
         compaction: Compaction {
             enabled: false,
             ..Compaction::default()
@@ -273,7 +273,7 @@ async fn log_of_the_history_stays_and_goes_with_the_next_look_once_that_is_over(
     assert_eq!(ids(past(2).await.expect("it is kept")), before);
     writer.look_for_waiting(&name()).await.expect("a look");
     assert_eq!(slots().await, n_slots, "nothing may go yet");
-    // Long after.
+    // Much later.
     clock.advance_ms(1 << 50);
     writer.look_for_waiting(&name()).await.expect("a look");
     assert!(slots().await < n_slots / 2, "of {n_slots}");
@@ -297,7 +297,7 @@ async fn cursor_of_a_namespace_that_was_dropped_is_gone_also_under_the_same_name
         let error = engine.ask(&name(), &asked).await.expect_err("another one");
         assert_eq!(error.code(), "state_not_retained");
     }
-    // And one of the new incarnation is none of the old one, which `b` still holds open.
+    // A cursor of the new incarnation does not apply to the old one, which `b` still holds open.
     let first = a.ask(&name(), &page(all(), 10, None)).await;
     let cursor = first.expect("a page").next.expect("more follow");
     let c = engine_on(memory(), 3);

@@ -1,4 +1,4 @@
-//! What a request sees: how fresh a state it may be, one state for all its questions, and recall over it.
+//! Query visibility: consistency levels, one state for all subqueries, and recall over that state.
 
 use serde_json::json;
 
@@ -16,7 +16,7 @@ async fn write(engine: &Engine, id: i64) {
     written.expect("a commit");
 }
 
-/// How many rows a read of all sees, of which state, and what it asks the store.
+/// Runs a full read and returns its row count, seq and store requests.
 async fn read(
     engine: &Engine,
     counting: &Counting,
@@ -112,7 +112,7 @@ async fn questions_of_a_request_are_of_one_state_though_a_write_lands_between() 
         ],
         ..Questions::from(all())
     };
-    // The state is chosen by then, and what it holds is not yet read.
+    // At this point the state is chosen but its data is not yet read.
     let lands_between = async {
         let pause = reader.stop();
         pause.reached().await;
@@ -194,7 +194,7 @@ async fn recall_searches_by_vectors_of_live_documents_for_those_the_filter_keeps
     assert_eq!(searched, live, "each live document's vector, once");
 }
 
-/// Asks before and after a flush.
+/// Runs the query before and after a flush.
 async fn assert_found_in_tail_and_segment(engine: &Engine, query: &Query, expected: &[DocId]) {
     for place in ["tail", "segment"] {
         let reply = engine.query(&name(), query.clone()).await;
@@ -205,8 +205,7 @@ async fn assert_found_in_tail_and_segment(engine: &Engine, query: &Query, expect
     }
 }
 
-/// The first rows of every batch of a segment, and of every part of a tail, are alike: cut without the limit,
-/// they would crowd out what comes after.
+/// Every segment batch and tail part starts with similar rows. Truncating without the limit would let them crowd out later ones.
 #[tokio::test]
 async fn rows_alike_in_every_part_do_not_crowd_out_those_after() {
     const ALIKE: i64 = 16_000;
@@ -229,12 +228,12 @@ async fn rows_alike_in_every_part_do_not_crowd_out_those_after() {
     assert_found_in_tail_and_segment(&engine, &query, &expected).await;
 }
 
-/// Of all parts of a tail the nearest win, and among equally near ones the smallest ids.
+/// The nearest rows across all tail parts win, with ties going to the smallest ids.
 #[tokio::test]
 async fn nearest_rows_of_a_tail_of_several_parts_come_from_each_of_them() {
     const ROWS: i64 = 18_000;
     let engine = engine_on(memory(), 1);
-    // Four rows lie at each place: one of every quarter.
+    // Four rows share each position, one from each quarter.
     for start in (0..ROWS).step_by(2_000) {
         let rows = (start..start + 2_000).map(|id| (id, 7));
         let mut batch = upsert(rows);
@@ -268,7 +267,7 @@ async fn plan_over_dead_rows_tells_them_from_live_ones() {
     let engine = engine_on(memory(), 1);
     let steps = [
         upsert((0..10).map(|id| (id, 1))),
-        // Each kills a row of the segment, and the later ones kill some of the tail too.
+        // Each write supersedes a segment row, and the later ones some tail rows too.
         upsert((0..3).map(|id| (id, 2))),
         upsert([(1, 3)]),
         delete(&[2, 5]),
@@ -303,7 +302,7 @@ async fn plan_over_dead_rows_tells_them_from_live_ones() {
     assert_eq!((bytes, coverage.bytes_total), ((8 * 24, 2 * 24), 8 * 24));
 }
 
-/// A segment of several batches: the first of them hold rows enough, and none of the last.
+/// In a multi-batch segment, the first batches have enough matches but none of the winners.
 #[tokio::test]
 async fn last_rows_by_id_that_a_filter_keeps_are_of_the_last_batch() {
     const ROWS: i64 = 18_000;
@@ -332,7 +331,7 @@ async fn last_rows_by_id_that_a_filter_keeps_are_of_the_last_batch() {
     assert_eq!(ids, [17_997, 17_994, 17_991].map(DocId::Uint));
 }
 
-/// Zero is one key however it is signed: as a value, as an element, and twice in one list.
+/// Positive and negative zero are one key: as a value, as an element, and within one list.
 #[tokio::test]
 async fn groups_of_zeros_of_either_sign_are_one() {
     let engine = engine_on(memory(), 1);

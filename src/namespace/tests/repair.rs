@@ -1,4 +1,4 @@
-//! Index files that are damaged: what needs them is answered from the documents, and they are built again by themselves.
+//! Corrupt index files: queries fall back to the documents, and the files are rebuilt automatically.
 
 use std::ops::Range;
 
@@ -18,7 +18,7 @@ use crate::types::document::DeleteByFilter;
 /// Rows of the first segment: its ids take more than a block of the file, and its vectors are enough for an index.
 const ROWS: i64 = 8_000;
 
-/// On a line, one step a row.
+/// Points on a line, one step per row.
 fn vector(at: i64) -> Vec<f64> {
     let mut vector = vec![1.0; 17];
     vector[0] = at as f64;
@@ -34,7 +34,7 @@ fn batch(ids: Range<i64>) -> WriteBatch {
             "tags": [format!("a{}", id % 50), format!("b{}", id % 7)],
             "vector": vector(id),
         });
-        // Some have no value: indexes list those beside the others.
+        // Some rows have no value, which indexes record separately.
         if id % 9 != 4 {
             row["words"] = json!({format!("w{}", id % 30): 1.0 + (id % 8) as f64, "all": 0.5});
             row["at"] = json!(id % 11);
@@ -114,7 +114,7 @@ fn battery() -> Vec<Questions> {
         limit: 60,
         ..all()
     }));
-    // All of them by clusters, and few of them without.
+    // Search all rows through clusters, and a few rows without them.
     for among in [all(), filtered(json!(["tags", "Contains", "a7"]))] {
         asked.push(Questions::from(Query {
             rank_by: RankBy::Vector {
@@ -148,7 +148,7 @@ fn battery() -> Vec<Questions> {
     asked
 }
 
-/// What an engine says to the battery: what was found, or the error.
+/// Runs the battery and returns each result or error.
 async fn answers(engine: &Engine) -> Vec<Result<String, crate::error::Error>> {
     let mut said = Vec::new();
     for asked in battery() {
@@ -189,7 +189,7 @@ async fn sections(engine: &Engine) -> (String, Vec<(String, Range<u64>)>) {
     (index.path.clone(), found)
 }
 
-/// Turns a bit of an object.
+/// Flips a bit in an object.
 async fn flip(bucket: &Arc<dyn Bucket>, key: &str, at: u64) {
     let mut bytes = object(bucket, key).await.to_vec();
     bytes[at as usize] ^= 0x10;
@@ -217,7 +217,7 @@ async fn damage_of_any_section_of_an_index_changes_no_answer_and_is_mended_by_it
         let at = (range.start + range.end) / 2;
         flip(&bucket, &key, at).await;
         if section.starts_with("codes.") {
-            // Whichever cluster a query looks into, its codes are damaged.
+            // Corrupt the codes of every cluster that a query might probe.
             for at in (range.start..range.end).step_by(SUM_BLOCK_BYTES) {
                 flip(&bucket, &key, at).await;
             }
@@ -238,7 +238,7 @@ async fn damage_of_any_section_of_an_index_changes_no_answer_and_is_mended_by_it
                 }
             }
         }
-        // Nobody asks for the ids of most rows.
+        // The ids of most rows are never read.
         let is_read = section != "ids";
         assert!(met || !is_read, "{case}");
         if is_read && section != "footer" && !may_fail {
@@ -259,7 +259,7 @@ async fn damage_of_any_section_of_an_index_changes_no_answer_and_is_mended_by_it
         }
         let (next, _) = engine_at(&bucket, 4);
         assert_eq!(whole_answers(&next).await, expected, "{case}");
-        // Writes and flushes look into all ids.
+        // Writes and flushes search all ids.
         write(&next, batch(0..20)).await;
         if met {
             flush(&next).await;
@@ -285,7 +285,7 @@ async fn index_that_is_gone_or_short_is_built_again_and_writes_go_on() {
             bucket.put(&key, part).await.expect("a put");
         }
         let (engine, _) = engine_at(&bucket, 3);
-        // Met first by a write that looks for rows, not by a query.
+        // A by-filter write hits the corruption before any query.
         let by_filter = WriteBatch {
             delete_by_filter: Some(DeleteByFilter {
                 filter: crate::filter::parse(&json!(["year", "Eq", -1])).expect("a filter"),
@@ -321,7 +321,7 @@ async fn flush_that_meets_a_damaged_footer_works_once_the_index_is_built_again()
     sleep_ms(SETTLED_MS).await;
     flush(&engine).await;
     engine.finish().await;
-    // A few flushes later no state that is kept refers to it.
+    // A few flushes later, no retained state references it.
     let no_history = EngineOptions {
         history_ms: 0,
         ..EngineOptions::default()

@@ -4,7 +4,7 @@ use super::*;
 use crate::format::deletions::INLINE_BYTES_MAX;
 use crate::store::fault::{Pause, Point};
 
-/// Enough rows that the bitmap of every second of them is an object of its own.
+/// Enough rows that a bitmap of every second row is not inlined.
 const ROWS: i64 = 2 * INLINE_BYTES_MAX as i64;
 
 async fn bitmap(bucket: &Arc<dyn Bucket>) -> String {
@@ -17,7 +17,7 @@ async fn bitmap(bucket: &Arc<dyn Bucket>) -> String {
     bitmap.clone()
 }
 
-/// A segment of which every second row is gone.
+/// A segment with every second row deleted.
 pub(super) async fn halved(bucket: &Arc<dyn Bucket>) -> Engine {
     let engine = engine_on(Arc::clone(bucket), 1);
     let rows = (0..ROWS).map(|id| (id, id));
@@ -35,7 +35,7 @@ pub(super) async fn halved(bucket: &Arc<dyn Bucket>) -> Engine {
     engine
 }
 
-/// Deletes one more row, flushes, and takes the bitmap away that the state referred to before.
+/// Deletes one more row, flushes, and removes the previous bitmap.
 async fn replace_bitmap(engine: &Engine, bucket: &Arc<dyn Bucket>, id: i64) {
     let old = bitmap(bucket).await;
     engine
@@ -52,7 +52,7 @@ pub(super) struct Reader {
     pub(super) engine: Engine,
 }
 
-/// A reader whose requests can be stopped and are counted; it knows the namespace, but no segment of it.
+/// A reader with pausable, counted requests. It has opened the namespace but no segment.
 pub(super) async fn reader(bucket: &Arc<dyn Bucket>) -> Reader {
     let faulty = Arc::new(Faulty::new(Arc::clone(bucket), FaultRates::default(), 0));
     let counting = Arc::new(Counting::new(Arc::clone(&faulty) as Arc<dyn Bucket>));
@@ -98,8 +98,8 @@ async fn query_whose_bitmap_is_replaced_while_it_reads_answers_from_the_new_stat
         assert_eq!(reply.coverage.rows_total, live, "{restarts} restarts");
         assert_eq!(reply.degraded, None);
         let cost = reader.counting.snapshot() - before;
-        // The probe of two. Each restart: a bitmap in vain; a delete, a claim, a commit and perhaps a truncation
-        // to adopt, the end, the anchor. Then the bitmap, the footer, a page of documents.
+        // Two for the probe. Per restart: the missing bitmap; a delete, a claim, a commit and perhaps a truncation to
+        // adopt; the end; the anchor. Then the bitmap, the footer and a page of documents.
         let fixed = 2 + 1 + 1 + 1;
         let of_restarts = cost.requests() - fixed;
         let each = of_restarts / restarts;

@@ -6,7 +6,7 @@ use crate::format::path;
 use crate::lsm::Rotation;
 use crate::types::limits;
 
-/// Documents 1 to 5, one a slot; the first two are in a segment.
+/// Documents 1 to 5, one per slot. The first two are flushed.
 async fn five(engine: &Engine) {
     for id in 1..=5 {
         write(engine, upsert([(id, id * 10)])).await;
@@ -16,7 +16,7 @@ async fn five(engine: &Engine) {
     }
 }
 
-/// The slots with documents that no segment has, oldest first.
+/// The slots with unflushed documents, oldest first.
 async fn slots(bucket: &Arc<dyn Bucket>) -> Vec<String> {
     let listed = bucket.list(path::NAMESPACES, None, None).await;
     let keys = listed
@@ -35,7 +35,7 @@ async fn damage(bucket: &Arc<dyn Bucket>, key: &str, at: impl Fn(usize) -> usize
     bucket.put(key, bytes.into()).await.expect("a put");
 }
 
-/// Places of a byte to change: in the header, in the entry, at the end of the rows.
+/// Offsets to corrupt: in the header, in the entry, at the end of the rows.
 const PLACES: [fn(usize) -> usize; 3] = [|_| 20, |_| 170, |length| length - 1];
 
 #[tokio::test]
@@ -101,7 +101,7 @@ async fn namespace_with_a_damaged_name_can_be_deleted() {
     assert_eq!(rows(&other).await.len(), 5);
 }
 
-/// A store with five documents, in blocks of usual size, or in such as their bytes close after a few slots.
+/// A store with five documents, in log blocks that rotate at `bytes_max`.
 async fn store(bytes_max: u64) -> (Arc<dyn Bucket>, Vec<String>) {
     let bucket = memory();
     let rotation = Rotation {
@@ -139,7 +139,7 @@ async fn namespace_can_be_deleted_whichever_object_is_damaged_or_missing() {
                 spoil(&bucket, key, missing).await;
                 let other = engine_on(Arc::clone(&bucket), 2);
                 match other.delete(&name()).await {
-                    // Its only record: nothing means it any more.
+                    // Without its only record the name is unbound.
                     Err(error) if missing && *key == path::name_record(&name(), 1) => {
                         assert_eq!(error.code(), "namespace_not_found");
                     }
@@ -171,7 +171,7 @@ async fn loss_of_any_slot_costs_its_own_documents_alone() {
                 let lost = other.accept_loss(&name()).await;
                 let lost = lost.unwrap_or_else(|error| panic!("{case}: {error}"));
                 let left = rows(&other).await.len();
-                // Nothing tells that the last one ever was.
+                // The loss of the last slot is undetectable.
                 let is_unseen = missing && Some(key) == slots.last();
                 match lost.as_slice() {
                     [] => assert_eq!(left, if is_unseen { 4 } else { 5 }, "{case}"),

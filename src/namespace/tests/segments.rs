@@ -1,4 +1,4 @@
-//! Queries over flushed namespaces: what an answer says it covered, and objects that are gone.
+//! Queries over flushed namespaces: reported coverage, and missing objects.
 
 use super::*;
 use crate::error::Error;
@@ -55,7 +55,7 @@ async fn segment_of_few_values_is_passed_over_for_a_value_between_them() {
         assert_eq!(reply.rows.len(), expected, "{year}");
         let seen = reply.coverage;
         assert_eq!(seen.segments_pruned, u64::from(passed_over), "{year}");
-        // Beyond the look for what is new.
+        // Allow for the freshness probe.
         assert_eq!(cost.read_bytes < 1_000, passed_over, "{year}: {cost:?}");
     }
 }
@@ -83,7 +83,7 @@ async fn coverage_of_segments_and_tail_counts_each_live_row_once() {
     let seen = reply.coverage;
     assert_eq!((seen.segments_searched, seen.segments_pruned), (0, 1));
 
-    // A node that has just come: what it read is counted as its query's.
+    // On a cold node, the reads to open the namespace count towards the query.
     let counting = Arc::new(Counting::new(Arc::clone(&bucket)));
     let cold = engine_on(Arc::clone(&counting) as Arc<dyn Bucket>, 2);
     cold.query(&name(), from(1_990)).await.expect("a reply");
@@ -122,8 +122,8 @@ async fn query_of_an_object_that_the_newest_state_refers_to_and_is_gone_is_corru
         assert!(error.message().contains(path.as_str()), "{error:?}");
         let named = error.details().iter().any(|(name, _)| *name == "segment");
         assert!(named, "{error:?}");
-        // The probe and the refresh, of two each; the footer, and the documents where there is one. A state that
-        // refers to the object still is asked once.
+        // Two each for the probe and the refresh; the footer, and the documents if it exists. The query is not retried on a
+        // state that still references the object.
         let footer = u64::from(end == ".parquet");
         let cost = counting.snapshot() - before;
         assert_eq!(
@@ -194,7 +194,7 @@ async fn scan_above_the_cache_costs_the_same_each_time_and_leaves_what_rows_were
     }
     writer.finish().await;
     let first_rows = Query { limit: 5, ..all() };
-    // All of it fits, or only the blocks that rows are read by.
+    // The cache fits everything, or only the blocks needed to fetch rows.
     for (cache_bytes, fits) in [(8 << 20, true), (1_400 << 10, false)] {
         let counting = Arc::new(Counting::new(Arc::clone(&bucket)));
         let options = EngineOptions {

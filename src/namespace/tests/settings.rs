@@ -1,4 +1,4 @@
-//! `read_only` and pinning: durable through the log, and true on every node at once.
+//! `read_only` and pinning: durable through the log, and effective on every node immediately.
 
 use super::*;
 use crate::types::WalSeq;
@@ -44,7 +44,7 @@ async fn read_only_is_true_of_every_engine_from_its_acknowledgement_on() {
     a.write(&name(), upsert([(0, 0)]), None)
         .await
         .expect("a commit");
-    // The other one knows a state that took writes.
+    // The other node has a stale, writable state.
     b.write(&name(), upsert([(1, 10)]), None)
         .await
         .expect("a commit");
@@ -56,7 +56,7 @@ async fn read_only_is_true_of_every_engine_from_its_acknowledgement_on() {
     refuse_all(&engine_on(Arc::clone(&bucket), 3), "who opens").await;
     b.flush(&name()).await.expect("flushes go on");
     refuse_all(&b, "after a flush").await;
-    // Refusals too are asked of the newest state.
+    // Rejections are also checked against the newest state.
     a.configure(&name(), read_only(false))
         .await
         .expect("a change");
@@ -175,7 +175,7 @@ async fn repeated_request_and_drop_are_answered_while_read_only() {
     engine.delete(&name()).await.expect("a drop");
     let error = engine.configure(&name(), read_only(false)).await;
     assert_eq!(error.expect_err("it is gone").code(), "namespace_not_found");
-    // The next one of that name takes writes.
+    // The next incarnation is writable.
     engine
         .write(&name(), upsert([(0, 0)]), None)
         .await

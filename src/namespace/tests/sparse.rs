@@ -1,4 +1,4 @@
-//! Sparse vectors in segments: the same answers as in the tail, from inverted lists.
+//! Sparse vectors: posting lists in segments return the same results as the tail.
 
 use parquet::file::metadata::ParquetMetaDataReader;
 
@@ -8,7 +8,7 @@ use crate::query::reply::Dist;
 use crate::query::request::{LimitPer, ScoreExpr};
 use crate::store::Listed;
 
-/// A number made of two.
+/// Hashes two numbers.
 fn mixed(a: u64, b: u64) -> u64 {
     let mixed = (a << 32 | b)
         .wrapping_add(1)
@@ -126,7 +126,7 @@ async fn ranking_by_a_sparse_vector_is_the_same_in_segments_as_in_the_tail() {
     engine.flush(&name()).await.expect("a flush");
     same(answers(&engine).await, &expected, "segment");
 
-    // Rows that were best are gone or others; some come in a second segment.
+    // Delete or replace the top rows, and add a second segment.
     let best: Vec<i64> = expected[0]
         .iter()
         .step_by(2)

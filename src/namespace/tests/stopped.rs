@@ -1,4 +1,4 @@
-//! Logs with a damaged slot, and manifests that are damaged: what is refused, what goes on, and that it recovers.
+//! Corrupt slots and manifests: rejected requests, continued service, and recovery.
 
 use bytes::Bytes;
 
@@ -73,7 +73,7 @@ async fn damaged_slot_stops_strong_reads_and_writes_and_changes_nothing() {
                 let error = engine.query(&name(), all()).await.expect_err("not known");
                 assert_names(&error, &slot);
             } else if at < HEADER_BYTES {
-                // Whose slot it is cannot be known from a damaged header: the first write says so.
+                // A corrupt header hides which node wrote the slot, and the first write reports that.
                 let written = engine.write(&name(), upsert([(3, 1)]), None).await;
                 let error = written.expect_err("not known");
                 assert_eq!(error.kind(), ErrorKind::OutcomeUnknown, "{error:?}");
@@ -94,7 +94,7 @@ async fn damaged_slot_stops_strong_reads_and_writes_and_changes_nothing() {
                 assert_names(&error, &slot);
                 let error = engine.query(&name(), session.clone()).await;
                 assert_names(&error.expect_err("not reached"), &slot);
-                // What this node knew is as old as it was.
+                // Eventual reads still serve the stale view.
                 let reply = engine.query(&name(), eventual()).await.expect("a reply");
                 assert_eq!(reply.rows.len(), 1);
             }
@@ -103,7 +103,7 @@ async fn damaged_slot_stops_strong_reads_and_writes_and_changes_nothing() {
             let written = engine.write(&elsewhere, upsert([(1, 1)]), None).await;
             written.expect("other namespaces are not concerned");
 
-            // Gone is not the end of the log for whoever saw it.
+            // A node that saw the slot does not mistake its absence for the end of the log.
             bucket.delete(&slot).await.expect("it is gone");
             let error = engine.query(&name(), all()).await.expect_err("not known");
             assert_names(&error, &slot);
@@ -159,7 +159,7 @@ async fn slot_that_arrives_wrong_once_is_read_again() {
     }
 }
 
-/// Three flushes: two manifests and the copy of the newest, without a hint. Gives what is there.
+/// Flushes three times, leaving two manifests, a copy of the newest and no hint. Returns the keys and rows.
 async fn manifests(bucket: &Arc<dyn Bucket>) -> (Vec<String>, Vec<(u64, i64)>) {
     let engine = engine_on(Arc::clone(bucket), 1);
     for round in 0..3 {
@@ -241,7 +241,7 @@ async fn copy_of_another_namespaces_manifest_is_passed_over() {
     bucket.put(&mine[0], bytes).await.expect("a put");
     flip(&bucket, &manifests[0], 100).await;
     assert_eq!(rows(&engine_on(Arc::clone(&bucket), 4)).await, expected);
-    // And a whole state that is of no log here.
+    // An intact state that belongs to another log.
     let head = get(&bucket, &theirs[0]).await;
     let seq = crate::format::manifest::decode("head", None, &head)
         .expect("a state")

@@ -1,4 +1,4 @@
-//! The sum over all documents: writes change it, where documents lie does not.
+//! The document checksum changes with writes, but not with flushes or merges.
 
 use serde_json::{Value as Json, json};
 
@@ -14,7 +14,7 @@ async fn sum(engine: &Engine) -> RowSum {
     sum.expect("all is readable")
 }
 
-/// A document of a number, of one of three generations, with values of all kinds or without.
+/// A document in one of three generations, with or without values of every type.
 fn document(id: u64, generation: u64) -> Json {
     let mut row = json!({
         "id": id,

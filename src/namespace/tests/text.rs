@@ -1,5 +1,4 @@
-//! Text indexes in segments: built by flushes, by merges and for settings that changed, and found again by whoever opens the
-//! log.
+//! Text indexes are built by flushes, merges and settings changes, and survive a reopen.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +11,7 @@ use crate::runtime::clock::sleep_ms;
 use crate::types::document::{AttributeSpec, SchemaSpec};
 use crate::types::{AttributeType, FullTextChange, ScalarType};
 
-/// Says how `text` is searched.
+/// A schema change that configures full-text search on `text`.
 fn searched(stemming: bool) -> SchemaSpec {
     let change = FullTextChange {
         stemming: Some(stemming),
@@ -57,7 +56,7 @@ async fn runs(engine: &Engine) -> Vec<(DocId, String)> {
         .collect()
 }
 
-/// How many segments have a text index of their own that serves the settings of now.
+/// Counts the segments whose text index matches the current settings.
 async fn served(engine: &Engine) -> usize {
     let view = view(engine).await;
     let (attr, text) = view.schema.texts().next().expect("text is searched");
@@ -94,7 +93,7 @@ async fn text_index_follows_settings_by_itself_and_is_there_for_others() {
             "with and without an index"
         );
     }
-    // One that was flushed with the settings there are, and one that was merged.
+    // A segment flushed under the current settings, then a merged one.
     write(&engine, texts(&[(4, "He runs."), (1, "walking")])).await;
     let in_tail = runs(&engine).await;
     flush(&engine).await;

@@ -1,4 +1,4 @@
-//! What the tests of segments share: writes, queries that tell much, and looks at the store.
+//! Shared helpers for segment tests: writes, queries and store inspection.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::types::document::{RawValue, WriteBatch};
 use crate::types::filter::{CompareOp, Filter};
 use crate::types::{Timestamp, WalSeq};
 
-/// Writes, and gives the place in the log.
+/// Writes a batch and returns its seq.
 pub(super) async fn write(engine: &Engine, batch: WriteBatch) -> WalSeq {
     let written = engine.write(&name(), batch, None).await;
     written.expect("a commit").seq
@@ -56,14 +56,14 @@ pub(super) async fn view(engine: &Engine) -> Arc<View> {
     view.expect("a view")
 }
 
-/// How many objects of all namespaces have this part in their key.
+/// Counts the objects of all namespaces whose key contains `part`.
 pub(super) async fn count_of(bucket: &dyn Bucket, part: &str) -> usize {
     let listed = bucket.list("ns/", None, None).await.expect("a listing");
     let found = listed.iter().filter(|object| object.key.contains(part));
     found.count()
 }
 
-/// Checks the store: nothing is damaged; gives the orphans.
+/// Asserts that nothing is corrupt and returns the orphans.
 pub(super) async fn orphans(bucket: &Arc<dyn Bucket>) -> Vec<String> {
     let mut found = Vec::new();
     let mut tell = |finding: &Finding| {

@@ -1,4 +1,4 @@
-//! Bytes, sparse vectors and attributes that are dropped, wherever the documents lie.
+//! Bytes, sparse vectors and dropped attributes, in the tail and in segments.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use super::*;
 use crate::query::request::OrderKey;
 use crate::types::document::SchemaSpec;
 
-/// What a strong read shows: attributes by id.
+/// The result of a strong read: attributes by id.
 type Shown = BTreeMap<u64, BTreeMap<String, Value>>;
 
 async fn shown(engine: &Engine) -> Shown {
@@ -106,7 +106,7 @@ fn text(text: &str) -> Value {
     Value::String(text.into())
 }
 
-/// Checks the same on the engine, on one that replays the log, after a flush and on one that opens then.
+/// Asserts the same result in the tail, after log replay, after a flush and after a cold open.
 async fn everywhere(bucket: &Arc<dyn Bucket>, engine: &Engine, expected: &Shown) {
     assert_eq!(shown(engine).await, *expected, "tail");
     let cold = engine_on(Arc::clone(bucket), 71);
@@ -206,7 +206,7 @@ async fn sparse_vectors_come_back_sorted_and_rounded_and_are_no_filter_nor_order
         patches(json!([{"id": 1, "s": null}, {"id": 2, "s": {"y": 3}}])),
     )
     .await;
-    // A bare type says nothing new of what is there.
+    // A bare type leaves an existing attribute unchanged.
     write(
         &engine,
         with_schema(
@@ -248,7 +248,7 @@ async fn sparse_vectors_come_back_sorted_and_rounded_and_are_no_filter_nor_order
     assert!(message.contains("found object"), "{message}");
 }
 
-/// Words of a document: some of twenty, other ones for each.
+/// The terms of a document: a subset of twenty that varies by id.
 fn words(id: u64) -> Vec<(String, f32)> {
     let has = |word: &u64| (id * 7 + word * 13).is_multiple_of(5) && !id.is_multiple_of(11);
     let weight = |word: u64| ((id + word) % 9) as f32 / 4.0 - 0.25;
@@ -359,7 +359,7 @@ async fn dropped_attribute_is_gone_and_its_name_begins_anew() {
     assert_eq!(without.len(), 2, "old documents have no such attribute");
     everywhere(&bucket, &engine, &expected).await;
 
-    // A drop and a new type in the request that writes of it; what is not there may be dropped.
+    // One request drops an attribute and writes it with a new type. Dropping a missing attribute is allowed.
     let batch = rows(json!([{"id": 5, "a": [1.5]}]));
     let spec = SchemaSpec {
         drops: ["a".to_owned(), "never".to_owned()].into(),
@@ -380,7 +380,7 @@ async fn drop_between_writes_of_one_group_parts_what_was_before_from_what_is_aft
     write(&engine, rows(json!([{"id": 1, "a": 1}]))).await;
     let name = name();
     let write = |batch: WriteBatch| engine.write(&name, batch, None);
-    // The first is on its way alone; the rest wait for it and make one slot.
+    // The first write commits alone. The rest queue behind it and share one slot.
     let written = futures::join!(
         write(rows(json!([{"id": 2, "a": 2}]))),
         write(rows(json!([{"id": 3, "a": 3}]))),

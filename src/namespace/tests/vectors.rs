@@ -1,4 +1,4 @@
-//! Several dense vectors in a document: written in both forms, searched by each, wherever they lie.
+//! Multiple dense vectors per document: both encodings, and a search by each, in the tail and in segments.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -21,7 +21,7 @@ const VECTORS: [(&str, usize, &str); 6] = [
 ];
 const ROWS: u64 = 60;
 
-/// A component: small whole numbers, which every width holds.
+/// A component: a small integer, exact in every element type.
 fn component(id: u64, attribute: usize, dim: usize) -> f32 {
     let mixed = (id * 31 + attribute as u64 * 17 + dim as u64 * 7) % 23;
     mixed as f32 - 11.0
@@ -40,7 +40,7 @@ fn base64(values: &[f32]) -> String {
     STANDARD.encode(bytes)
 }
 
-/// Documents that give their vectors now as numbers, now as base64.
+/// Documents whose vectors alternate between numbers and base64.
 fn batch(ids: impl Iterator<Item = u64>) -> WriteBatch {
     let rows = ids.map(|id| {
         let mut row = json!({"id": id, "year": id});
@@ -260,7 +260,7 @@ async fn vectors_are_rounded_where_stored_and_queries_are_not() {
     }
 }
 
-/// The products of these numbers round: another kernel, or another order of adding up, gives other bits.
+/// The products are inexact, so a different kernel or summation order changes the bits.
 #[tokio::test]
 async fn distance_of_a_row_is_one_number_whether_ranked_or_computed_wherever_it_lies() {
     const DIMS: u64 = 37;

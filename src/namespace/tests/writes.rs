@@ -341,7 +341,7 @@ async fn condition_on_an_attribute_that_came_in_the_same_group_looks_at_flushed_
         upsert_condition: Some(compare("state", CompareOp::Eq, 1).into()),
         ..upsert([(1, 1), (2, 2)])
     };
-    // Sent together, so that they are one group more often than not; the order is that of the calls.
+    // Sent together, so they usually share a group, in call order.
     let (_, asked) = futures::join!(write(&engine, declares), write(&engine, asks));
     assert_eq!(asked.rows_upserted, Some(1));
     let seen = rows(&engine).await;
@@ -403,7 +403,7 @@ async fn parts_of_one_request_apply_filters_first_and_deletes_before_patches() {
         let any = || Filter::And(Vec::new());
         let mut batch = delete_where(compare("year", CompareOp::Lt, 1_902));
         batch.patch_by_filter = patch_where(any(), &[("mark", RawValue::Int(1))]).patch_by_filter;
-        // Deleted above: ignored. Patched above: as it is then.
+        // A patch ignores documents deleted above, and sees those patched above.
         batch.patches = vec![
             document(0, &[("mark", RawValue::Int(9))]),
             document(5, &[("year", RawValue::Int(5))]),

@@ -1,4 +1,4 @@
-//! Records of a write besides its documents: when it came, and what came before it.
+//! Write metadata: log positions, and links to preceding slots.
 
 use futures::TryStreamExt;
 
@@ -73,7 +73,7 @@ async fn log_whose_past_was_changed_is_refused_and_names_where_that_shows() {
         .expect("an answer")
         .into_bytes()
         .expect("a slot");
-    // Another document in place of the second, with every checksum right.
+    // Replace the second document, keeping all checksums valid.
     let mut slot = wal::decode(&keys[1], &good).expect("a whole slot");
     let other = bucket
         .get(&keys[0])
@@ -127,7 +127,7 @@ async fn logs_of_format_level_2_are_chained_by_the_first_server_that_writes_the_
     for listed in bucket.list("", None, None).await.expect("a listing") {
         let bytes = bucket.get(&listed.key).await.expect("an answer");
         let bytes = bytes.into_bytes().expect("it is there");
-        // Slots have their level elsewhere.
+        // Slots store their format level at a different offset.
         let at = if listed.key.contains("/wal/") { 8 } else { 10 };
         assert!(bytes[at] < 3, "{}", listed.key);
     }
@@ -137,7 +137,7 @@ async fn logs_of_format_level_2_are_chained_by_the_first_server_that_writes_the_
     write(&new, upsert([(2, 1_900)])).await;
     let chained = state(&new).await.slot_hash;
     assert!(chained.is_some());
-    // A chain that has begun goes on, whoever writes.
+    // Once started, the chain is continued by every writer.
     write(&old, upsert([(3, 1_900)])).await;
     assert!(
         state(&old)

@@ -1,4 +1,4 @@
-//! Repairs of stores in memory: what is made again, what is left, and that nothing is overwritten.
+//! Repairs of in-memory stores: rebuilt objects, unrepairable ones, and no overwrites.
 
 use std::collections::BTreeMap;
 
@@ -57,7 +57,7 @@ async fn rows(bucket: &Arc<dyn Bucket>) -> String {
     format!("{:?}", reply.rows)
 }
 
-/// Has a server meet damage and mark it, without building anything again.
+/// Makes a server detect and mark corruption without repairing it.
 async fn mark(bucket: &Arc<dyn Bucket>) {
     let engine = Engine::new(flushed_world(bucket), EngineOptions::default());
     engine.drain();
@@ -92,7 +92,7 @@ async fn damaged_and_missing_indexes_are_built_again_and_nothing_is_written_over
     for (key, bytes) in before.iter().filter(|(key, _)| !advisory(key)) {
         assert!(after.get(key) == Some(bytes), "{key}");
     }
-    // Once no state refers to them, their markers say nothing.
+    // Their markers are obsolete once no state references them.
     let no_history = EngineOptions {
         history_ms: 0,
         ..EngineOptions::default()
@@ -177,7 +177,7 @@ async fn what_has_no_whole_source_is_left_and_told_and_stays_unclean() {
         let (bucket, _) = flushed().await;
         let object = keys(&bucket, first).await.pop().expect("one");
         if first == ".idx" {
-            // Its documents are damaged too.
+            // Corrupt the documents too.
             damage(&bucket, &object.replace(".idx", ".parquet")).await;
         }
         damage(&bucket, &object).await;

@@ -1,4 +1,4 @@
-//! Merges on a store that fails, and of segments that are damaged.
+//! Merges with store faults and corrupt segments.
 
 use super::*;
 
@@ -94,7 +94,7 @@ async fn segment_that_is_damaged_is_named_and_the_others_are_merged_without_it()
     assert_eq!(state.segments[1].rows, 40);
     let metrics = &engine.shared.metrics.compaction;
     assert_eq!(metrics.failures_total.get(), 1);
-    // Told by name where it is asked for, and nothing is lost.
+    // A manual compaction names the corrupt object, and nothing is lost.
     let error = engine.compact(&name(), false).await;
     assert!(
         error.is_ok(),
@@ -113,7 +113,7 @@ async fn segment_that_is_damaged_is_named_and_the_others_are_merged_without_it()
     orphans(&bucket).await;
 }
 
-/// Longer than a damaged segment is left out.
+/// Longer than a corrupt segment stays excluded.
 const DAMAGED_LONG_MS: u64 = 11 * 60 * 1_000;
 
 #[tokio::test(start_paused = true)]
@@ -157,7 +157,7 @@ async fn engine_that_drains_ends_its_merge_and_gives_its_claim_up() {
     };
     let books = name();
     let (merged, ()) = tokio::join!(engine.compact(&books, false), meanwhile);
-    // A flush went before it, which had the first of the files.
+    // The preceding flush wrote the first of the files.
     assert!(merged.is_err(), "{merged:?}");
     engine.finish().await;
     let next = asked_only(&bucket, 2);

@@ -1,4 +1,4 @@
-//! Collecting garbage: what nothing refers to goes, and nothing else.
+//! Garbage collection deletes exactly the unreferenced objects.
 
 use super::*;
 use crate::format::path;
@@ -14,7 +14,7 @@ async fn collect(engine: &Engine) -> Collected {
     collected.expect("a pass")
 }
 
-/// An engine that merges and collects when it is asked to; states of the past can be had for so long.
+/// An engine that merges and collects only on request, with the given history retention.
 fn keeping(
     bucket: &Arc<dyn Bucket>,
     seed: u64,
@@ -43,7 +43,7 @@ fn keeping(
     (Engine::new(world, options), clock)
 }
 
-/// Checks that the files there are those that the newest state refers to.
+/// Asserts that the stored files are exactly those the newest state references.
 async fn only_needed(bucket: &Arc<dyn Bucket>, engine: &Engine) {
     assert_eq!(orphans(bucket).await, Vec::<String>::new());
     let view = view(engine).await;
@@ -73,7 +73,7 @@ async fn files_that_were_merged_go_in_one_pass_and_no_answer_changes() {
     assert_eq!(collected, told);
     assert!(collected.bytes > 0);
     only_needed(&bucket, &writer).await;
-    // The reader's view is of files that are gone.
+    // The reader's view references deleted files.
     assert_eq!(answers(&reader).await, expected);
     assert_eq!(answers(&keeping(&bucket, 3, 0, 0).0).await, expected);
     let again = collect(&writer).await;
@@ -103,7 +103,7 @@ async fn files_of_states_of_the_past_stay_for_as_long_as_these_can_be_had() {
         async move { reader.ask(&name(), &asked).await }
     };
     asked(2).await.expect("a state of the past");
-    // Long after: the manifest that names them is old, and no other would come by itself.
+    // Much later: the manifest that references them has expired, and no write would replace it.
     clock.advance_ms(1 << 50);
     let told = writer.collect(&name(), true).await.expect("a dry run");
     let collected = collect(&writer).await;
@@ -154,7 +154,7 @@ async fn files_of_a_claim_stay_while_it_stands_and_go_once_it_is_given_up() {
     );
     let collected = collect(&other).await;
     assert_eq!(collected.keys, [keys[0].clone()]);
-    // Of a claim to come, or nobody's.
+    // Objects of a future claim, or of no claim, are kept.
     assert!(there(&keys[1]).await && there(&keys[2]).await);
     let entry = Entry::Flush {
         claim,
@@ -182,10 +182,10 @@ async fn pass_that_deletes_has_a_manifest_of_the_newest_state_written_first() {
     namespace.abort(ClaimKind::Flush, claim).await;
     let newest = async || namespace.manifests().await.expect("a listing")[0].0;
     let seq = view(&writer).await.seq;
-    // No manifest names the object: none would have to be written for its sake.
+    // No manifest references the object, so none needs replacing.
     assert!(newest().await < seq);
     assert_eq!(collect(&writer).await.keys, [key]);
-    // A node that slept may write one of a state before, and names what is gone.
+    // A stalled node may write an older manifest that references the deleted object.
     assert!(newest().await >= seq);
 }
 
@@ -289,7 +289,7 @@ async fn passes_on_a_store_that_fails_delete_nothing_that_is_needed() {
         let faulty = Faulty::new(Arc::clone(&inner), FaultRates::network(), seed);
         let (engine, _) = keeping(&(Arc::new(faulty) as Arc<dyn Bucket>), 2, 0, 0);
         for _ in 0..6 {
-            // It may fail: what counts is what it leaves.
+            // The pass may fail. Only the resulting state matters.
             let _ = engine.collect(&name(), false).await;
             orphans(&inner).await;
         }

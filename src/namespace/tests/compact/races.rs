@@ -1,8 +1,8 @@
-//! What happens between a merge's claim and its commit: writes, flushes, other merges, index builds.
+//! Races between a merge's claim and its commit: writes, flushes, other merges, index builds.
 
 use super::*;
 
-/// An engine whose creates can be held up, and what holds them up.
+/// An engine whose creates can be paused, with its clock and fault injector.
 fn held_up(bucket: &Arc<dyn Bucket>, seed: u64) -> (Engine, Arc<ManualClock>, Arc<Faulty>) {
     let faulty = Arc::new(Faulty::new(Arc::clone(bucket), FaultRates::default(), 0));
     let (engine, clock) = asked_by(&(faulty.clone() as Arc<dyn Bucket>), seed, POLICY);
@@ -133,14 +133,14 @@ async fn flush_whose_segments_are_merged_away_says_it_of_the_output_and_sends_no
         write(&engine, delete(&[1, 11])).await;
         write(&engine, upsert([(2, 2_000), (12, 2_001), (50, 2_002)])).await;
         let files = count_of(&*bucket, ".parquet").await;
-        // Its claim is there, and it has found out which segments lost rows.
+        // Pause after the flush has claimed and resolved its deletions.
         let pause = faulty.pause(Point::BeforeCreate, ".parquet");
         let by = if same_engine { &engine } else { &other };
         let meanwhile = async {
             pause.reached().await;
             let compacted = compact(by).await;
             assert_eq!(compacted.segments_after, 1);
-            // Not of this flush.
+            // This delete is not part of the flush.
             write(by, delete(&[3, 13])).await;
             let expected = answers(by).await;
             pause.release();
@@ -179,7 +179,7 @@ async fn segments_that_one_engine_merges_are_left_to_it_until_it_counts_as_dead(
         pause.reached().await;
         let busy = quick.compact(&name(), true).await.expect_err("claimed");
         assert_eq!(busy.kind(), ErrorKind::Unavailable);
-        // Others are merged beside it.
+        // Other segments are merged concurrently.
         for n in 4..8 {
             write(&quick, upsert((0..10).map(|id| (n * 10 + id, n)))).await;
             flush(&quick).await;

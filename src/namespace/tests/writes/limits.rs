@@ -1,4 +1,4 @@
-//! How much one write may change: rows, bytes, and what is said beyond.
+//! Per-write limits on rows and bytes, and their errors.
 
 use super::*;
 
@@ -51,7 +51,7 @@ async fn marked(engine: &Engine) -> Vec<u64> {
         .collect()
 }
 
-/// A refusal that names the limit and has changed nothing.
+/// Asserts a rejection that names the limit and changes nothing.
 async fn must_refuse(engine: &Engine, batch: WriteBatch, parts: [&str; 2]) {
     let before = shown(engine).await;
     let error = refused(engine, batch).await;
@@ -75,7 +75,7 @@ async fn delete_by_filter_over_its_rows_is_refused_or_partial() {
         let outcome = write(&engine, partial(delete_where(from_1904()))).await;
         assert_eq!(numbers(&outcome.deleted_ids), [8, 9], "{place}");
         assert!(!outcome.rows_remaining, "{place}");
-        // As many as may be are not too many.
+        // Exactly at the limit.
         let outcome = write(&engine, delete_where(Filter::And(Vec::new()))).await;
         assert_eq!(outcome.rows_deleted, Some(4), "{place}");
         assert!(!outcome.rows_remaining, "{place}");
@@ -96,7 +96,7 @@ async fn patch_by_filter_over_its_rows_is_refused_or_partial() {
         let others = compare("year", CompareOp::Gte, 1_908);
         let outcome = write(&engine, partial(marking(others))).await;
         assert!(!outcome.rows_remaining, "{place}");
-        // As many as may be are not too many.
+        // Exactly at the limit.
         let first = compare("year", CompareOp::Lt, 1_904);
         let outcome = write(&engine, marking(first)).await;
         assert_eq!(outcome.rows_patched, Some(4), "{place}");
@@ -108,20 +108,20 @@ async fn patch_by_filter_over_its_rows_is_refused_or_partial() {
 #[tokio::test]
 async fn patch_by_filter_does_not_count_what_the_same_request_deleted() {
     for (place, engine) in libraries_with(few(4)).await {
-        // 0 to 3 go; of 0 to 7, which the patch means, four are left.
+        // Deleting 0 to 3 leaves four of the patch's matches, 0 to 7.
         let mut batch = delete_where(compare("year", CompareOp::Lt, 1_904));
         batch.patch_by_filter = marking(compare("year", CompareOp::Lt, 1_908)).patch_by_filter;
         let outcome = write(&engine, batch).await;
         assert_eq!(numbers(&outcome.patched_ids), [4, 5, 6, 7], "{place}");
         assert!(!outcome.rows_remaining, "{place}");
-        // 4 and 5 go, and are none of 6 to 9 anyway; with 20 there would be one too many.
+        // Deleting 4 and 5 does not affect 6 to 9. Counting 20 would exceed the limit.
         let mut batch = delete_where(compare("year", CompareOp::Lt, 1_906));
         batch.patch_by_filter = marking(compare("year", CompareOp::Gte, 1_906)).patch_by_filter;
         write(&engine, upsert([(20, 1_920)])).await;
         let parts = ["`patch_by_filter`", "at most 4 rows"];
         must_refuse(&engine, batch.clone(), parts).await;
         write(&engine, delete(&[20])).await;
-        // 4 goes; of 5 to 9 four may be patched.
+        // 4 is deleted, and only four of 5 to 9 may be patched.
         let mut batch = delete_where(compare("year", CompareOp::Eq, 1_904));
         batch.patch_by_filter = marking(Filter::And(Vec::new())).patch_by_filter;
         let parts = ["`patch_by_filter`", "at most 4 rows"];
@@ -179,7 +179,7 @@ async fn documents_by_id_over_their_bytes_are_too_large_and_the_limit_is_named()
     };
     let engine = engine_with(memory(), 1, options);
     write(&engine, upsert((0..DOCUMENTS).map(|id| (id, id)))).await;
-    // What the tail has is in memory anyway.
+    // Tail rows are already in memory.
     let mark = |id| document(id, &[("mark", RawValue::Int(1))]);
     let patches = || patch((0..DOCUMENTS).map(mark).collect());
     assert_eq!(

@@ -1,4 +1,4 @@
-//! Documents that are older than an attribute, and namespaces that are not there.
+//! Documents that predate an attribute, and missing namespaces.
 
 use super::*;
 use crate::types::document::SchemaSpec;

@@ -1,4 +1,4 @@
-//! What of one request sees what, and what a repeated request does.
+//! Ordering of operations within a request, and repeated requests.
 
 use super::*;
 
@@ -117,7 +117,7 @@ async fn repeated_request_tells_its_first_outcome_though_its_condition_fails_now
             let before = shown(&engine).await;
             let again = send(key(at as u128)).await.expect("a repetition");
             assert_eq!(counts(&again), counts(&first), "{place} {at}");
-            // Asked anew, it changes nothing: the first time it did.
+            // Under a new key the request changes nothing, unlike the first time.
             let anew = send(key(100 + at as u128)).await.expect("a commit");
             let n = |outcome: &WriteOutcome| {
                 outcome.rows_upserted.unwrap_or(0)
@@ -165,7 +165,7 @@ async fn filter_after_a_lost_slot_is_asked_again_of_the_state_that_won() {
         if flushed {
             a.flush(&name()).await.expect("a flush");
         }
-        // The other one knows this state, and no newer one.
+        // The other node stays at this state.
         assert_eq!(rows(&b).await.len(), 4);
         write(&a, upsert([(3, 2_003), (9, 1_909)])).await;
         write(&a, delete(&[0])).await;
