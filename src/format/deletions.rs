@@ -1,4 +1,4 @@
-//! Bitmaps of row numbers: which rows of a segment are gone.
+//! Deletion bitmaps: the deleted row numbers of a segment.
 //!
 //! Format: `docs/format/deletions.md`.
 
@@ -9,7 +9,7 @@ use roaring::RoaringBitmap;
 use super::frame::{self, ObjectKind, corrupt};
 use crate::error::Result;
 
-/// A bitmap no larger than this lies in the entry and the manifest, a larger one in an object, bytes.
+/// Maximum size in bytes of a bitmap inlined in the entry and the manifest. Larger ones get their own object.
 pub const INLINE_BYTES_MAX: usize = 4 << 10;
 
 /// Encodes a bitmap in the portable roaring format.
@@ -20,7 +20,7 @@ pub fn encode(rows: &RoaringBitmap) -> Vec<u8> {
     bytes
 }
 
-/// Decodes a bitmap over a segment of `n_rows` rows, of which it must hold `count`; `name` says whose it is.
+/// Decodes a bitmap that must hold `count` of a segment's `n_rows` rows. `name` identifies it in errors.
 ///
 /// Errors: `Corrupted`.
 pub fn decode(name: &str, bytes: &[u8], n_rows: u64, count: u64) -> Result<RoaringBitmap> {
@@ -39,7 +39,7 @@ pub fn decode(name: &str, bytes: &[u8], n_rows: u64, count: u64) -> Result<Roari
     Ok(rows)
 }
 
-/// Decodes a bitmap of which nothing is known. Errors: `Corrupted`.
+/// Decodes a bitmap without checking it against a segment. Errors: `Corrupted`.
 pub fn parse(name: &str, bytes: &[u8]) -> Result<RoaringBitmap> {
     let mut rest = bytes;
     let rows = RoaringBitmap::deserialize_from(&mut rest)
@@ -65,12 +65,12 @@ pub fn open<'a>(key: &str, object: &'a [u8]) -> Result<&'a [u8]> {
     frame::open(key, ObjectKind::Deletions, object)
 }
 
-/// Encodes a bitmap as text, to lie in an entry.
+/// Encodes a bitmap as base64, for inlining in an entry.
 pub fn to_text(bitmap: &[u8]) -> String {
     BASE64.encode(bitmap)
 }
 
-/// Reads it back; `name` says whose it is. Errors: `Corrupted`.
+/// Decodes an inline bitmap; `name` identifies it in errors. Errors: `Corrupted`.
 pub fn from_text(name: &str, text: &str) -> Result<Vec<u8>> {
     BASE64
         .decode(text)

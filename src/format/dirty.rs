@@ -1,4 +1,4 @@
-//! Dirty hints: which namespaces a node has left rows in the log of, for others to find if it dies.
+//! Dirty hints: the namespaces in which a node has unflushed rows, so that other nodes find them after a crash.
 //!
 //! Format: `docs/format/dirty.md`.
 
@@ -9,7 +9,7 @@ use super::record::{self, Record};
 use crate::error::Result;
 use crate::types::{NamespaceId, NamespaceName, limits};
 
-/// One hint. It says that there may be work, never that there is none.
+/// A dirty hint. It indicates possible work, never the absence of work.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct DirtyHint {
@@ -17,16 +17,16 @@ pub struct DirtyHint {
     pub namespaces: Vec<DirtyNamespace>,
 }
 
-/// A namespace that has rows in no segment.
+/// A namespace with unflushed rows.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct DirtyNamespace {
     /// The incarnation.
     pub namespace: NamespaceId,
-    /// Its name, by which it is opened.
+    /// The name to open it by.
     #[serde(with = "name_text")]
     pub name: NamespaceName,
-    /// How long its oldest such row had waited when the hint was made, milliseconds of the maker's clock.
+    /// Age of the oldest unflushed row when the hint was written, in milliseconds on the writer's clock.
     pub waited_ms: u64,
 }
 
@@ -34,7 +34,7 @@ impl Record for DirtyHint {
     const KIND: ObjectKind = ObjectKind::Dirty;
 }
 
-/// Encodes a hint whose namespaces ascend by id.
+/// Encodes a hint whose namespaces are sorted by id.
 pub fn encode(hint: &DirtyHint) -> Vec<u8> {
     debug_assert!(ascends(hint), "ascending by id, each once");
     record::encode(hint)
@@ -65,7 +65,7 @@ fn ascends(hint: &DirtyHint) -> bool {
     pairs.all(|pair| matches!(pair, [a, b] if a.namespace < b.namespace))
 }
 
-/// A name as its text; one that is not legal does not decode.
+/// Serializes a name as a string and rejects invalid names.
 mod name_text {
     use serde::de::Error as _;
     use serde::{Deserialize, Deserializer, Serializer};

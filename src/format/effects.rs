@@ -3,12 +3,12 @@
 use arrow::array::{Array, ArrayRef};
 use arrow::record_batch::RecordBatch;
 
-/// What a write entry does to the documents. Within one entry an id occurs once.
+/// The document changes of a write entry. An id occurs at most once per entry.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Effects {
-    /// Documents after this entry, in the layout of `rows`; replaces any of the same id.
+    /// Upserted documents, in the layout of `rows`; each replaces any document with its id.
     pub upserts: Option<RecordBatch>,
-    /// Ids that are gone after this entry, as an id column.
+    /// Deleted ids, as an id column.
     pub deletes: Option<ArrayRef>,
 }
 

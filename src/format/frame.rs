@@ -1,5 +1,5 @@
-//! The envelope of every object but slots and the files of segments, and of the footers of those: a
-//! 64-byte header, then the payload.
+//! The common envelope: a 64-byte header, then the payload. Wraps segment footers and all objects except slots and segment
+//! files.
 //!
 //! Format: `docs/format/envelope.md`.
 
@@ -9,24 +9,24 @@ use crate::error::{Error, ErrorKind, Result};
 
 /// First bytes of every enveloped object.
 pub const MAGIC: [u8; 8] = *b"ELACSYM\0";
-/// The format level of an object that every version reads.
+/// The base format level, readable by every version.
 pub const LEVEL: u16 = 1;
-/// The newest format level that this version writes and reads, of objects that cannot do with less.
+/// The newest supported format level, written only for objects that require it.
 pub const NEWEST_LEVEL: u16 = 3;
 /// Bytes before the payload.
 pub const HEADER_BYTES: usize = 64;
-/// Where the header's reserved bytes begin; they end where the checksum does.
+/// Offset of the header's reserved bytes, which extend to the checksum.
 const RESERVED_AT: usize = 40;
 /// Bytes of the header that its checksum covers.
 const CHECKED_BYTES: usize = HEADER_BYTES - 4;
 
-/// What an enveloped object is. Numbers are permanent.
+/// The kind of an enveloped object. The numbers must never change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[repr(u16)]
 pub enum ObjectKind {
     /// `STORE`.
     Store = 1,
-    /// A record of a name.
+    /// A name record.
     Name = 2,
     /// A namespace's birth record.
     Genesis = 3,
@@ -51,7 +51,7 @@ pub fn seal(kind: ObjectKind, payload: &[u8]) -> Vec<u8> {
     seal_at(kind, LEVEL, payload)
 }
 
-/// Wraps a payload whose readers must know a level.
+/// Wraps a payload that requires format level `level`.
 pub(super) fn seal_at(kind: ObjectKind, level: u16, payload: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(HEADER_BYTES + payload.len());
     out.extend_from_slice(&MAGIC);
@@ -69,15 +69,15 @@ pub(super) fn seal_at(kind: ObjectKind, level: u16, payload: &[u8]) -> Vec<u8> {
 
 /// Unwraps an object of level 1 and verifies it.
 ///
-/// Errors: `Corrupted` naming `key`, expected and found; `Unavailable` with code `unknown_format` for a
-/// newer level or flag, since the bytes may be right and this version too old.
+/// Errors: `Corrupted` naming `key`, expected and found; `Unavailable` with code `unknown_format` for a newer level or flag,
+/// since the object may be valid and this version too old.
 pub fn open<'a>(key: &str, kind: ObjectKind, bytes: &'a [u8]) -> Result<&'a [u8]> {
     let (level, payload) = open_any(key, kind, bytes)?;
     check_level(key, level, LEVEL)?;
     Ok(payload)
 }
 
-/// Unwraps an object of any known level, verifies it and gives its level. Errors: as `open`.
+/// Unwraps and verifies an object of any known level; also returns the level. Errors: as `open`.
 pub(super) fn open_any<'a>(
     key: &str,
     kind: ObjectKind,
@@ -116,7 +116,7 @@ pub(super) fn open_any<'a>(
     Ok((level, payload))
 }
 
-/// Whether bytes begin like an object of a kind and are as long as they say. Proves nothing else.
+/// Whether the magic, kind and length in the header match. Verifies no checksum.
 pub(super) fn is_whole(kind: ObjectKind, bytes: &[u8]) -> bool {
     let found = bytes.get(8..10) == Some(&(kind as u16).to_le_bytes());
     let length = bytes.len().checked_sub(HEADER_BYTES).map(|n| n as u64);
@@ -124,7 +124,7 @@ pub(super) fn is_whole(kind: ObjectKind, bytes: &[u8]) -> bool {
     found && bytes.starts_with(&MAGIC) && length == told.map(u64::from_le_bytes)
 }
 
-/// Refuses a level or a flag that this version does not know.
+/// Rejects an unknown level or flag.
 pub(super) fn check_known(key: &str, level: u16, flags: u32) -> Result<()> {
     if (LEVEL..=NEWEST_LEVEL).contains(&level) && flags == 0 {
         return Ok(());
@@ -137,7 +137,7 @@ pub(super) fn check_known(key: &str, level: u16, flags: u32) -> Result<()> {
     ))
 }
 
-/// Refuses an object of another level than its content needs: this version knows no other meaning of it.
+/// Rejects an object whose level differs from the one its content requires, which this version cannot interpret.
 pub(super) fn check_level(key: &str, found: u16, needed: u16) -> Result<()> {
     if found == needed {
         return Ok(());
@@ -145,7 +145,7 @@ pub(super) fn check_level(key: &str, found: u16, needed: u16) -> Result<()> {
     Err(unknown(key, "level", needed, found))
 }
 
-/// Reads fixed-width little-endian fields off strange bytes.
+/// Reads fixed-width little-endian fields from untrusted bytes.
 #[derive(Debug)]
 pub(super) struct Cursor<'a> {
     key: &'a str,
@@ -171,7 +171,7 @@ impl<'a> Cursor<'a> {
         corrupt(self.key, what, expected, found)
     }
 
-    /// Reads bytes that this level writes 0: anything else has a meaning that this version does not know.
+    /// Reads reserved bytes. A nonzero value means an unknown format.
     pub(super) fn reserved(&mut self, what: &str, n: usize) -> Result<()> {
         let found = self.bytes(n)?;
         if found.iter().all(|byte| *byte == 0) {
@@ -230,7 +230,7 @@ impl<'a> Cursor<'a> {
     }
 }
 
-/// The one wording of what a newer version may have written.
+/// Builds the error for data that a newer version may have written.
 pub(super) fn unknown(
     key: &str,
     what: &str,
@@ -247,7 +247,7 @@ pub(super) fn unknown(
     .with_detail("object", key)
 }
 
-/// The one wording of damage: object, field, expected, found.
+/// Builds a corruption error from object, field, expected and found.
 pub(crate) fn corrupt(
     key: &str,
     what: &str,

@@ -1,4 +1,4 @@
-//! Clusters of joined segments: an advisory object that spares servers the time to find them again.
+//! Clusters of joined segments: an advisory object that saves servers from retraining them.
 //!
 //! Format: `docs/format/joined.md`.
 
@@ -6,13 +6,13 @@ use super::frame::{self, Cursor, HEADER_BYTES, ObjectKind, corrupt};
 use crate::error::{Error, Result};
 use crate::vector::ivf::Assignment;
 
-/// Bytes in which [`members`] finds those of most objects.
+/// Prefix length that usually suffices for [`members`].
 pub const MEMBERS_BYTES: u64 = 16 << 10;
 
-/// The clusters of a vector attribute's rows in some segments.
+/// The clustering of a vector attribute across several segments.
 #[derive(Debug, Clone, PartialEq)]
 pub struct JoinedClusters {
-    /// Hash of each index file, and the number of its segment's rows.
+    /// Each segment's index file hash and row count.
     pub members: Vec<(u128, u32)>,
     /// Dimensions of a centroid.
     pub padded_dims: u32,
@@ -29,7 +29,7 @@ pub fn encode(joined: &JoinedClusters) -> Vec<u8> {
     let n_bytes = 12 + 20 * joined.members.len() + 4 * (centroids.len() + clusters.len());
     let mut out = Vec::with_capacity(n_bytes);
     let n_clusters = centroids.len() / joined.padded_dims.max(1) as usize;
-    // A segment has fewer rows than a u32 counts, and a namespace fewer segments.
+    // Row and segment counts fit in a u32.
     for number in [
         joined.members.len() as u32,
         joined.padded_dims,
@@ -80,7 +80,7 @@ pub fn decode(key: &str, bytes: &[u8]) -> Result<JoinedClusters> {
     })
 }
 
-/// Hashes of the index files that an object is about, by its first bytes, which nothing proves; none where these do not tell.
+/// Reads the members' index file hashes from an unverified prefix of an object; empty if the prefix is too short.
 pub fn members(key: &str, first: &[u8]) -> Vec<u128> {
     let payload = first.get(HEADER_BYTES..).unwrap_or_default();
     let members = head(&mut Cursor::new(key, payload)).map(|(members, ..)| members);

@@ -1,5 +1,5 @@
-//! The one encoding of a value as JSON, and its strict reading: what does not encode to the same bytes again is
-//! not what this version writes, so it holds something this version does not know.
+//! Canonical JSON with strict decoding. Input that does not re-encode to the same bytes was not written by this version and may
+//! hold data it does not understand.
 
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Map, Value};
@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 use super::frame::corrupt;
 use crate::error::{Error, Result};
 
-/// Longest piece of a strange value in a message, characters.
+/// Maximum characters of an unexpected value shown in an error.
 const SHOWN_CHARS_MAX: usize = 80;
 
 /// Encodes: fields in declared order, maps sorted, no white space.
@@ -16,7 +16,7 @@ pub(super) fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>> {
         .map_err(|error| Error::internal("value does not encode").with_source(error))
 }
 
-/// Decodes what `encode` writes and nothing else. `what` names the part of the object.
+/// Decodes canonical JSON only. `what` names the part of the object.
 ///
 /// Errors: `Corrupted` naming object, field, expected and found: for an unknown, a missing or a repeated
 /// field, at any depth, and for any other spelling of the same value.
@@ -55,7 +55,7 @@ pub(super) fn decode<T: Serialize + DeserializeOwned>(
     ))
 }
 
-/// The first place where two values differ.
+/// The first difference between two values.
 struct Difference {
     at: String,
     expected: String,
@@ -83,7 +83,7 @@ fn difference(at: &str, expected: Option<&Value>, found: Option<&Value>) -> Opti
     }
 }
 
-/// The fields of both; those that should not be there first.
+/// The field names of both objects, unexpected ones first.
 fn names<'a>(
     expected: &'a Map<String, Value>,
     found: &'a Map<String, Value>,

@@ -13,9 +13,9 @@ pub fn encode(state: &State) -> Vec<u8> {
     record::encode(state)
 }
 
-/// Decodes and verifies a manifest; `seq`, where given, is what its key promises.
+/// Decodes and verifies a manifest; `seq`, if given, is the sequence in its key.
 ///
-/// Errors: `Corrupted` if the bytes, the sequence or a rule of states is wrong.
+/// Errors: `Corrupted` for invalid bytes, a sequence mismatch or a violated state invariant.
 pub fn decode(key: &str, seq: Option<WalSeq>, bytes: &[u8]) -> Result<State> {
     let state: State = record::decode(key, bytes)?;
     if let Some(expected) = seq

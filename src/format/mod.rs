@@ -1,9 +1,9 @@
-//! Bytes to values and back, nothing else: every object's magic, version and checksum.
+//! Encoding and decoding of stored objects, including their magic, version and checksum.
 //!
-//! Must not know: IO, who asks. Bytes come from strangers: nothing here panics on them. Read `wal.rs`
-//! first; each file has its page in `docs/format/`.
+//! Must not know: IO, callers. Input is untrusted and must never cause a panic. Read `wal.rs` first; each file has a page in
+//! `docs/format/`.
 
-// Offsets below are checked against lengths first; these lints hold that.
+// These lints enforce that offsets are bounds-checked.
 #![deny(clippy::unwrap_used, clippy::indexing_slicing)]
 
 pub mod deletions;

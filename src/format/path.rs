@@ -1,4 +1,4 @@
-//! Every key the project ever writes, built and parsed here only.
+//! Object keys. All keys are built and parsed here.
 //!
 //! Format: `docs/format/paths.md`.
 
@@ -9,34 +9,33 @@ use xxhash_rust::xxh3::xxh3_128;
 use crate::error::{Error, Result};
 use crate::types::{AttrId, NamespaceId, NamespaceName, SlotName, Timestamp, WalSeq};
 
-/// The store's own object: its id, and which laws it has passed.
+/// The store record: its id and the conformance version it has passed.
 pub const STORE: &str = "STORE";
-/// An object that only asks whether the store takes writes; removed at once.
+/// A temporary object that tests whether the store accepts writes.
 pub fn probe(number: u128) -> String {
     format!("probe/{number:032x}")
 }
 
-/// The certificate that the store at a location has passed a version of the laws.
+/// The certificate that the store at `location` has passed a version of the conformance checks.
 pub fn certificate(version: u32, location: &str) -> String {
     format!("certified/{version}-{:032x}", xxh3_128(location.as_bytes()))
 }
 
-/// Where quarantine markers live.
+/// Prefix of all quarantine markers.
 pub const QUARANTINE: &str = "quarantine/";
 
-/// All markers of objects of one namespace.
+/// Prefix of a namespace's quarantine markers.
 pub fn quarantine_prefix(id: NamespaceId) -> String {
     format!("{QUARANTINE}{id}/")
 }
 
-/// The marker of a damaged object: one for each, by the hash of its key. Those of objects of no namespace lie
-/// under the nil UUID.
+/// The quarantine marker of a corrupt object, named by the hash of its key. Objects outside any namespace use the nil UUID.
 pub fn quarantine(object: &str) -> String {
     let hash = xxh3_128(object.as_bytes());
     format!("{}{hash:032x}", quarantine_prefix(namespace_of(object)))
 }
 
-/// The namespace that an object belongs to by its key; nil where it is none's.
+/// The namespace in an object's key; nil if there is none.
 pub fn namespace_of(object: &str) -> NamespaceId {
     let id = object
         .strip_prefix("ns/")
@@ -45,19 +44,19 @@ pub fn namespace_of(object: &str) -> NamespaceId {
     NamespaceId(id.unwrap_or(Uuid::nil()))
 }
 
-/// What a key names, as far as its form says.
+/// The kind of an object, inferred from its key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum KeyKind {
-    /// The store's own object.
+    /// The store record.
     Store,
-    /// A record of a name.
+    /// A name record.
     Name,
-    /// The hint of a name.
+    /// A name hint.
     Hint,
     /// A birth record.
     Genesis,
-    /// A slot of a log.
+    /// A log slot.
     Slot,
     /// A manifest.
     Manifest,
@@ -67,13 +66,13 @@ pub enum KeyKind {
     Documents,
     /// The index file of a segment.
     Index,
-    /// A bitmap of deletions.
+    /// A deletion bitmap.
     Deletions,
-    /// Something else.
+    /// Any other key.
     Other,
 }
 
-/// What a key names, as far as its form says.
+/// Classifies an object by its key.
 pub fn kind_of(key: &str) -> KeyKind {
     if key == STORE {
         return KeyKind::Store;
@@ -102,11 +101,10 @@ pub fn kind_of(key: &str) -> KeyKind {
     }
 }
 
-/// Where names live.
+/// Prefix of all name records and hints.
 pub const NAMES: &str = "names/";
 
-/// All keys of one name: its records, then `~hint`. `!` sorts below every legal name byte, so a listing of
-/// `names/` is in name order.
+/// Prefix of a name's keys: its records, then `~hint`. `!` sorts below every valid name byte, so `names/` lists in name order.
 pub fn name_prefix(name: &NamespaceName) -> String {
     format!("{NAMES}{name}!/")
 }
@@ -121,7 +119,7 @@ pub fn name_hint(name: &NamespaceName) -> String {
     format!("{NAMES}{name}!/~hint")
 }
 
-/// What a key under `names/` is.
+/// A parsed key under `names/`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum NameKey {
     /// Record k: odd creates, even drops.
@@ -156,7 +154,7 @@ pub fn end_of(id: NamespaceId) -> String {
     format!("ns/{id}/~")
 }
 
-/// All objects of a namespace but its name and its marks.
+/// Prefix of a namespace's objects, excluding its name records and markers.
 pub fn all_of(id: NamespaceId) -> String {
     format!("ns/{id}/")
 }
@@ -166,12 +164,12 @@ pub fn genesis(id: NamespaceId) -> String {
     format!("ns/{id}/genesis")
 }
 
-/// A slot of its log.
+/// A log slot.
 pub fn slot(id: NamespaceId, slot: SlotName) -> String {
     format!("ns/{id}/wal/{:012}/{:03}", slot.block, slot.idx)
 }
 
-/// The place that a slot's key names.
+/// Parses a slot key into its log position.
 pub fn parse_slot(id: NamespaceId, key: &str) -> Result<SlotName> {
     key.strip_prefix(&wal_prefix(id))
         .and_then(|rest| rest.split_once('/'))
@@ -183,22 +181,22 @@ pub fn parse_slot(id: NamespaceId, key: &str) -> Result<SlotName> {
         .ok_or_else(|| Error::corrupted(format!("object `{key}` is not a slot of a log")))
 }
 
-/// All its slots.
+/// Prefix of a namespace's log slots.
 pub fn wal_prefix(id: NamespaceId) -> String {
     format!("ns/{id}/wal/")
 }
 
-/// All marks of its floors, lowest first in key order.
+/// Prefix of a namespace's log floor markers, which list lowest first.
 pub fn floor_prefix(id: NamespaceId) -> String {
     format!("ns/{id}/floor/")
 }
 
-/// The mark of a floor, which has no bytes: `since` is a moment of the store's clock after it was decided.
+/// The empty marker of a log floor. `since` is a store timestamp taken after the floor was committed.
 pub fn floor(id: NamespaceId, block: u64, since: Timestamp) -> String {
     format!("ns/{id}/floor/{block:012}-{:016}", since.0)
 }
 
-/// The floor that a mark's key names, and since when it has stood.
+/// Parses a floor marker's key into the floor and its timestamp.
 pub fn parse_floor(id: NamespaceId, key: &str) -> Result<(u64, Timestamp)> {
     key.strip_prefix(&floor_prefix(id))
         .and_then(|rest| rest.split_once('-'))
@@ -207,7 +205,7 @@ pub fn parse_floor(id: NamespaceId, key: &str) -> Result<(u64, Timestamp)> {
         .ok_or_else(|| Error::corrupted(format!("object `{key}` is not the mark of a floor")))
 }
 
-/// All its manifests, newest first in key order.
+/// Prefix of a namespace's manifests, which list newest first.
 pub fn manifest_prefix(id: NamespaceId) -> String {
     format!("ns/{id}/manifest/")
 }
@@ -217,7 +215,7 @@ pub fn manifest(id: NamespaceId, seq: WalSeq) -> String {
     format!("ns/{id}/manifest/{:020}.1", u64::MAX - seq.0)
 }
 
-/// The state a manifest's key names.
+/// Parses a manifest key into its sequence.
 pub fn parse_manifest(id: NamespaceId, key: &str) -> Result<WalSeq> {
     key.strip_prefix(&manifest_prefix(id))
         .and_then(|rest| rest.strip_suffix(".1"))
@@ -234,12 +232,12 @@ pub fn head(id: NamespaceId) -> String {
     format!("ns/{id}/head")
 }
 
-/// Clusters of joined segments, of all vector attributes.
+/// Prefix of the joined clusters of all vector attributes.
 pub fn joined_prefix(id: NamespaceId) -> String {
     format!("ns/{id}/joined/")
 }
 
-/// The clusters of a vector attribute in joined segments, which are advisory.
+/// The advisory joined clusters of a vector attribute.
 pub fn joined(id: NamespaceId, attribute: AttrId) -> String {
     format!("{}{:010}", joined_prefix(id), attribute.0)
 }
@@ -247,9 +245,9 @@ pub fn joined(id: NamespaceId, attribute: AttrId) -> String {
 /// The two files of a segment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum SegmentFile {
-    /// Its documents.
+    /// The documents.
     Parquet,
-    /// What is derived from them.
+    /// The indexes derived from the documents.
     Index,
 }
 
@@ -262,12 +260,12 @@ impl SegmentFile {
     }
 }
 
-/// All files of all segments.
+/// Prefix of a namespace's segment files.
 pub fn segment_prefix(id: NamespaceId) -> String {
     format!("ns/{id}/seg/")
 }
 
-/// A file of the n-th segment that the work under `claim` made.
+/// A file of the n-th segment written under `claim`.
 pub fn segment_file(id: NamespaceId, claim: WalSeq, n: u32, file: SegmentFile) -> String {
     format!("ns/{id}/seg/{:020}/{n:04}.{}", claim.0, file.suffix())
 }
@@ -282,7 +280,7 @@ pub fn segment_index(id: NamespaceId, claim: WalSeq, n: u32) -> String {
     segment_file(id, claim, n, SegmentFile::Index)
 }
 
-/// The segment, and the file of it, that a key names.
+/// Parses a segment file's key into claim, segment number and file kind.
 pub fn parse_segment_file(id: NamespaceId, key: &str) -> Result<(WalSeq, u32, SegmentFile)> {
     let strange = || Error::corrupted(format!("object `{key}` is not a file of a segment"));
     let (stem, suffix) = key
@@ -300,17 +298,17 @@ pub fn parse_segment_file(id: NamespaceId, key: &str) -> Result<(WalSeq, u32, Se
     Ok((claim, n, file))
 }
 
-/// All objects with deletions.
+/// Prefix of a namespace's deletion bitmaps.
 pub fn deletions_prefix(id: NamespaceId) -> String {
     format!("ns/{id}/dv/")
 }
 
-/// The deletions that one attempt of the work under `claim` wrote.
+/// The deletion bitmap written by one attempt under `claim`.
 pub fn deletions(id: NamespaceId, claim: WalSeq, attempt: u32) -> String {
     format!("ns/{id}/dv/{:020}/{attempt:04}.dvs", claim.0)
 }
 
-/// The claim and the attempt that a key of deletions names.
+/// Parses a deletion bitmap's key into claim and attempt.
 pub fn parse_deletions(id: NamespaceId, key: &str) -> Result<(WalSeq, u32)> {
     key.strip_prefix(&deletions_prefix(id))
         .and_then(|rest| rest.strip_suffix(".dvs"))
@@ -319,16 +317,15 @@ pub fn parse_deletions(id: NamespaceId, key: &str) -> Result<(WalSeq, u32)> {
         .ok_or_else(|| Error::corrupted(format!("object `{key}` holds no deletions")))
 }
 
-/// All marks of dropped namespaces, those dropped first at the beginning.
+/// Prefix of the drop markers, which list oldest first.
 pub const DROPPED: &str = "dropped/";
 
-/// The mark of a dropped namespace, which has no bytes: `since` is a moment of the store's clock at its drop, or 0 where
-/// nobody wants it back.
+/// The empty marker of a dropped namespace. `since` is the store time of the drop, or 0 for a permanent delete.
 pub fn dropped(since: Timestamp, id: NamespaceId) -> String {
     format!("{DROPPED}{:016}-{id}", since.0.max(0))
 }
 
-/// Since when a namespace has been dropped, and which, by the key of its mark.
+/// Parses a drop marker's key into drop time and namespace.
 pub fn parse_dropped(key: &str) -> Result<(Timestamp, NamespaceId)> {
     key.strip_prefix(DROPPED)
         .and_then(|rest| rest.split_once('-'))
@@ -344,21 +341,21 @@ pub fn parse_dropped(key: &str) -> Result<(Timestamp, NamespaceId)> {
         })
 }
 
-/// All dirty hints, oldest hour first.
+/// Prefix of the dirty hints, which list oldest hour first.
 pub const DIRTY: &str = "dirty/";
 
-/// What the key of a dirty hint tells.
+/// The parsed key of a dirty hint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct DirtyKey {
-    /// Hours since the Unix epoch by its maker's clock: only so that older ones are listed first.
+    /// Hours since the Unix epoch on the writer's clock, used only to list older hints first.
     pub hour: u64,
-    /// One life of one node.
+    /// The id of the node's process.
     pub node: u128,
-    /// Its n-th hint.
+    /// The hint's sequence number within that process.
     pub n: u64,
 }
 
-/// A dirty hint. One folder for all: local directories of hours would never go.
+/// A dirty hint. All share one prefix, because a local store would never remove per-hour directories.
 pub fn dirty(key: DirtyKey) -> String {
     format!("{DIRTY}{:08}-{:032x}-{:08}", key.hour, key.node, key.n)
 }

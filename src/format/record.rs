@@ -1,4 +1,4 @@
-//! The small objects: the store's own, names, births, hints. JSON in the common envelope.
+//! Small records, stored as JSON in the common envelope: the store record, name records, birth records and hints.
 //!
 //! Format: `docs/format/records.md`.
 
@@ -12,83 +12,83 @@ use crate::lsm::State;
 use crate::lsm::entry::Id16;
 use crate::types::{NamespaceId, Timestamp};
 
-/// `STORE`: who this bucket is.
+/// `STORE`: the identity of the bucket.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct StoreRecord {
     /// Random id of the store.
     pub store: NamespaceId,
-    /// Version of the law list the store has passed.
+    /// Version of the conformance checks that the store has passed.
     pub conformance: u32,
 }
 
-/// One record of a name.
+/// A record in the history of a name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "record", rename_all = "snake_case", deny_unknown_fields)]
 pub enum NameRecord {
-    /// The name means this incarnation from now on.
+    /// Binds the name to an incarnation.
     Created {
         /// The incarnation.
         namespace: NamespaceId,
     },
-    /// The name means nothing from now on.
+    /// Unbinds the name.
     Dropped {
-        /// The incarnation it meant.
+        /// The dropped incarnation.
         namespace: NamespaceId,
     },
-    /// The name means this incarnation again: an undelete.
+    /// Rebinds the name to an undeleted incarnation.
     Restored {
         /// The incarnation.
         namespace: NamespaceId,
     },
 }
 
-/// A namespace's birth.
+/// A namespace's birth record.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "genesis", rename_all = "snake_case", deny_unknown_fields)]
 pub enum Genesis {
-    /// Born empty.
+    /// Created empty.
     Created {
-        /// The name it was born under, for people.
+        /// The original name; informational only.
         name: String,
     },
 }
 
-/// The advisory hint of a name: which incarnation, and a state of it.
+/// The advisory hint of a name: its incarnation and a recent state.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Hint {
     /// The incarnation.
     pub namespace: NamespaceId,
-    /// A state of it; the newest when it was written.
+    /// The newest state when the hint was written.
     pub state: State,
 }
 
-/// A quarantine marker: a server found an object damaged. Advisory: nothing is decided by it.
+/// A quarantine marker: an advisory record of a corrupt object. No decision depends on it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Marker {
     /// The key of the object.
     pub object: String,
-    /// What it is, by its key.
+    /// The object's kind, inferred from its key.
     pub kind: KeyKind,
-    /// Where the damage begins, bytes from the object's start, where that is known.
+    /// Byte offset of the corruption, if known.
     pub offset: Option<u64>,
-    /// What was expected there.
+    /// The expected value.
     pub expected: Option<String>,
-    /// What was found.
+    /// The actual value.
     pub found: Option<String>,
-    /// The whole sentence, for people.
+    /// The full error message.
     pub error: String,
-    /// When, by the clock of the server that found it.
+    /// Detection time, on the reporting server's clock.
     pub at: Timestamp,
-    /// A number that the server drew for itself; its log line has it too.
+    /// The reporting server's random id, which also appears in its log.
     pub node: Id16,
 }
 
 /// A value with an object kind of its own.
 pub trait Record: Serialize + DeserializeOwned {
-    /// Its kind.
+    /// The object kind in the envelope.
     const KIND: ObjectKind;
 
     /// The format level that a reader must know.
@@ -136,7 +136,7 @@ impl Record for State {
     }
 }
 
-/// The one encoding of a record: fields in declared order, maps sorted, no white space.
+/// Encodes a record canonically: fields in declared order, maps sorted, no white space.
 pub fn encode<R: Record>(record: &R) -> Vec<u8> {
     let json = json::encode(record).expect("records have string keys and finite numbers only");
     frame::seal_at(R::KIND, record.level(), &json)

@@ -1,4 +1,4 @@
-//! What the states of a namespace refer to, and what it means for an object that none of them does.
+//! The objects referenced by a namespace's states, and the classification of unreferenced ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,42 +10,42 @@ use crate::types::{NamespaceId, ObjectRef, WalSeq};
 /// The committed deletions of a segment at one of its generations.
 #[derive(Debug, Clone)]
 pub struct Bitmap {
-    /// Which rows, and how many.
+    /// The deleted rows and their count.
     pub deletions: Deletions,
     /// Rows of the segment.
     pub rows: u64,
-    /// The manifest or slot that says so.
+    /// The key of the referencing manifest or slot.
     pub named_by: String,
 }
 
-/// All that some states refer to. Grows with the segments that live in any of them.
+/// The objects referenced by a set of states. Grows with the number of segments live in any of them.
 #[derive(Debug, Clone, Default)]
 pub struct References {
-    /// By the key of the index file too: another may have been built.
+    /// Also keyed by index file, because an index may have been rebuilt.
     segments: BTreeMap<(SegmentId, String), (Segment, String)>,
     bitmaps: BTreeMap<(SegmentId, u32), Bitmap>,
     paths: BTreeSet<String>,
 }
 
-/// What an object below `seg/`, `dv/` or `wal/` is to a namespace.
+/// The reachability of an object under `seg/`, `dv/` or `wal/`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Standing {
-    /// A state refers to it, or the log runs through it.
+    /// Referenced by a state, or part of the live log.
     Referenced,
-    /// Its claim is active: it may be committed yet.
+    /// Written under an active claim, so it may still be committed.
     Pending(WalSeq),
-    /// It is of a claim or a slot after the state that was asked.
+    /// Belongs to a claim or slot newer than the given state.
     Newer,
-    /// Nothing refers to it and nothing ever will: it costs space only.
+    /// Permanently unreferenced; only takes up space.
     Orphan,
-    /// Its key is none that this version makes.
+    /// The key has a form that this version does not write.
     Strange,
 }
 
 impl References {
-    /// Adds what a state refers to; `named_by` is the key of the manifest or slot that made it.
+    /// Adds a state's references; `named_by` is the key of the manifest or slot that produced it.
     ///
-    /// Errors: `Corrupted` where it names a segment or its deletions otherwise than a state before.
+    /// Errors: `Corrupted` if it disagrees with an earlier state about a segment or its deletions.
     pub fn add_state(&mut self, named_by: &str, state: &State) -> Result<()> {
         for segment in &state.segments {
             self.add_segment(named_by, segment)?;
@@ -102,8 +102,8 @@ impl References {
         Ok(())
     }
 
-    /// All segments, deletions left out, each once for each of its index files, with the object that names it first
-    /// so. Those of one segment follow each other.
+    /// Lists each segment, without deletions, once per index file, with the first object to reference it. Entries of the same
+    /// segment are adjacent.
     pub fn segments(&self) -> impl Iterator<Item = (&Segment, &str)> {
         self.segments
             .values()
@@ -120,8 +120,8 @@ impl References {
         self.paths.contains(key)
     }
 
-    /// Judges an object below `seg/`, `dv/` or `wal/`. `newest` is the newest state, read before the object
-    /// was listed: a claim that has ended by then authorises nothing more.
+    /// Classifies an object under `seg/`, `dv/` or `wal/`. `newest` is the newest state, read before the object was listed: a
+    /// claim that had ended by then authorises no more uploads.
     pub fn standing(&self, id: NamespaceId, newest: &State, key: &str) -> Standing {
         if self.contains(key) {
             return Standing::Referenced;
@@ -149,7 +149,7 @@ impl References {
     }
 }
 
-/// What an index file that is built later does not change.
+/// The fields that an index rebuild leaves unchanged.
 fn rows_of(segment: &Segment) -> (&ObjectRef, u64, u64) {
     (&segment.parquet, segment.rows, segment.logical_bytes)
 }
@@ -203,7 +203,7 @@ mod tests {
         }
     }
 
-    /// At 20, slot 3 of block 4; claim 15 is active.
+    /// A state at seq 20 and slot 3 of block 4, with claim 15 active.
     fn state(segments: Vec<Segment>) -> State {
         State {
             seq: WalSeq(20),
@@ -316,7 +316,7 @@ mod tests {
             assert_eq!(standing(&references, key), Standing::Referenced);
         }
         assert_eq!(references.segments().count(), 2);
-        // Other rows under the same number.
+        // Different rows under the same segment id.
         let mut other = rebuilt();
         other.rows += 1;
         other.index.path = path::segment_index(id(), WalSeq(14), 0);

@@ -1,4 +1,4 @@
-//! Slots: a fixed header of 128 bytes, read alone to anchor, then a body of frames.
+//! Log slots: a fixed 128-byte header, which anchor checks read on its own, followed by a body of frames.
 //!
 //! Format: `docs/format/wal.md`.
 
@@ -18,11 +18,11 @@ use rows::{add_vectors, not_encodable, push_deletes, push_rows, read_deletes, re
 
 /// First bytes of every slot.
 pub const MAGIC: [u8; 8] = *b"ELACWAL\0";
-/// Bytes of the header: what an anchor check reads.
+/// Size of the header, which is all that an anchor check reads.
 pub const HEADER_BYTES: usize = 128;
 const CHECKED_BYTES: usize = HEADER_BYTES - 4;
 
-/// A frame no larger than this is not worth compressing.
+/// Smaller frames are not worth compressing.
 const COMPRESS_FROM_BYTES: usize = 512;
 const ZSTD_LEVEL: i32 = 1;
 
@@ -37,18 +37,18 @@ const FRAME_VECTORS_I8: u16 = 6;
 const CODEC_RAW: u16 = 0;
 const CODEC_ZSTD: u16 = 1;
 
-/// One slot, whole.
+/// A decoded slot.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Slot {
-    /// Where it lies and whose it is.
+    /// The log position and the writer's nonce.
     pub header: SlotHeader,
-    /// What it says.
+    /// The log entry.
     pub entry: Entry,
     /// The rows of a write entry; empty for every other kind.
     pub effects: Effects,
 }
 
-/// The body of a slot, encoded once: a create that is repeated carries a new header and the same body.
+/// A slot body, encoded once and reused with a new header when the create is retried.
 #[derive(Debug, Clone)]
 pub struct Body {
     level: u16,
@@ -63,7 +63,7 @@ impl Body {
     /// Encodes an entry and its rows.
     pub fn encode(entry: &Entry, effects: &Effects) -> Result<Self> {
         let upserts = effects.upserts.as_ref().filter(|rows| rows.num_rows() > 0);
-        // Rows are large: memory that grows with them is moved, and given by the system page by page, again and again.
+        // Reserve up front: rows are large, and growing the buffer would cause repeated copies and page faults.
         let room = upserts.map_or(0, memory_bytes);
         let mut object = Vec::with_capacity(2 * HEADER_BYTES + room);
         object.resize(HEADER_BYTES, 0);
@@ -94,7 +94,7 @@ impl Body {
         self.len() == 0
     }
 
-    /// The object: header and body. Copies the body only while somebody holds an object that was made of it before.
+    /// Returns the complete object. Copies the body only if the result of an earlier call is still referenced.
     pub fn seal(&mut self, header: &SlotHeader) -> Bytes {
         let header = self.header(header);
         let object = std::mem::take(&mut self.object).try_into_mut();
@@ -106,7 +106,7 @@ impl Body {
         self.object.clone()
     }
 
-    /// The header of the object, with its hash where it is part of a hash chain.
+    /// Returns the header with the slot's hash filled in, if the slot is part of a hash chain.
     pub fn hashed(&self, header: SlotHeader) -> SlotHeader {
         hashed(header, &self.header(&header), self.digest)
     }
@@ -134,7 +134,7 @@ impl Body {
     }
 }
 
-/// The format level of a slot, whose entry alone needs `level`.
+/// The format level of a slot whose entry requires `level`.
 fn level_of(header: &SlotHeader, level: u16) -> u16 {
     match header.link {
         Some(_) => Link::LEVEL,
@@ -142,7 +142,7 @@ fn level_of(header: &SlotHeader, level: u16) -> u16 {
     }
 }
 
-/// A header with the hash of its slot: BLAKE3 of the bytes of the header and the BLAKE3 of the body.
+/// Fills in the slot hash: `BLAKE3(header bytes || BLAKE3(body))`.
 fn hashed(header: SlotHeader, bytes: &[u8], body: [u8; 32]) -> SlotHeader {
     let link = header.link.map(|link| {
         let hash = blake3::Hasher::new().update(bytes).update(&body).finalize();
@@ -224,8 +224,8 @@ pub fn decode_header(key: &str, bytes: &[u8]) -> Result<SlotHeader> {
 
 /// Decodes and verifies a whole slot.
 ///
-/// Errors: `Corrupted` naming the object and what is wrong; `Unavailable` with code `unknown_format` for a
-/// level or an entry kind that this version does not know: it must stop serving the namespace then.
+/// Errors: `Corrupted` naming the object and the fault; `Unavailable` with code `unknown_format` for an unknown level or entry
+/// kind, after which the server must stop serving the namespace.
 pub fn decode(key: &str, bytes: &Bytes) -> Result<Slot> {
     let mut header = decode_full_header(key, bytes)?;
     let (head, body) = bytes.split_at_checked(HEADER_BYTES).unwrap_or_default();
@@ -252,7 +252,7 @@ pub fn decode(key: &str, bytes: &Bytes) -> Result<Slot> {
     decode_body(key, &header, body)
 }
 
-/// Decodes the entry of a slot whose other bytes may be damaged; `None` where the entry itself is.
+/// Salvages the entry of a possibly corrupt slot; `None` if the entry itself is corrupt.
 pub fn decode_entry(key: &str, bytes: &[u8]) -> Option<Entry> {
     let header = decode_full_header(key, bytes).ok()?;
     let mut cursor = Cursor::new(key, bytes.get(HEADER_BYTES..)?);
@@ -286,7 +286,7 @@ fn decode_body(key: &str, header: &Header, body: &[u8]) -> Result<Slot> {
 /// Decodes the frames after the entry: rows, their vectors by ascending attribute, deleted ids.
 fn decode_effects(key: &str, entry: &Entry, cursor: &mut Cursor<'_>) -> Result<Effects> {
     let mut effects = Effects::default();
-    // Turn and attribute of the frame before: both together only rise, so none comes twice.
+    // Rank and attribute of the previous frame. The pair must strictly increase, which rules out duplicates.
     let mut last = (0, 0);
     while !cursor.is_empty() {
         let frame = read_frame(key, cursor)?;
@@ -342,7 +342,7 @@ fn no_attribute(key: &str, frame: &Frame) -> Result<()> {
     Err(corrupt(key, &what, 0, frame.attr))
 }
 
-/// The width of a frame of vectors; `None` for other frames.
+/// The element type of a vector frame; `None` for other frames.
 fn element_of(kind: u16) -> Option<VectorElement> {
     let mut elements = VectorElement::ALL.into_iter();
     elements.find(|element| frame_of(*element) == kind)

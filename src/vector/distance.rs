@@ -4,15 +4,13 @@ use super::kernel::{self, Kernels};
 use super::metric;
 use crate::types::DistanceMetric;
 
-/// Rows per call of a cosine kernel: their norms wait in an array of this length on the stack.
+/// Rows per call of a cosine kernel; their norms are buffered on the stack.
 const COSINE_BLOCK_ROWS: usize = 256;
 
 /// A query vector ready to be compared with many rows.
 ///
-/// Components of the query and of every row must be finite; whoever parses vectors has refused the rest.
-/// The distance of a row depends on the query and the row alone: it is bitwise the same however rows were
-/// batched, wherever they lie in memory and whichever processor computes it, so that answers do not
-/// change when data moves.
+/// All components must be finite, which the parsers enforce. A distance depends only on the query and the row: it is bitwise
+/// identical across batch sizes, alignments and processors, so results do not change when data moves.
 #[derive(Debug, Clone)]
 pub struct PreparedQuery {
     metric: DistanceMetric,
@@ -28,7 +26,7 @@ impl PreparedQuery {
         Self::with_kernels(kernel::active(), metric, query)
     }
 
-    /// Prepares a query for the kernels named; tests compare them, everything else calls [`Self::new`].
+    /// Prepares a query for specific kernels, for tests that compare them. Other callers use [`Self::new`].
     pub fn with_kernels(kernels: &'static Kernels, metric: DistanceMetric, query: &[f32]) -> Self {
         let mut dot = [0.0];
         let mut norm_squared = [0.0];
@@ -59,24 +57,23 @@ impl PreparedQuery {
     /// Computes the distance to one row of `dims` components.
     ///
     /// # Panics
-    /// Panics where `row.len() != dims`; callers bind dimensions first.
+    /// If `row.len() != dims`; callers bind dimensions first.
     pub fn distance(&self, row: &[f32]) -> f32 {
         let mut out = [0.0];
         self.distances(row, &mut out);
         out[0]
     }
 
-    /// Computes the distance to one row as a number that is finite whatever the vectors: the one of [`Self::distance`]
-    /// where that is.
+    /// Like [`Self::distance`], but always finite: falls back to `f64` on overflow.
     ///
     /// # Panics
-    /// Panics where `row.len() != dims`; callers bind dimensions first.
+    /// If `row.len() != dims`; callers bind dimensions first.
     pub fn finite_distance(&self, row: &[f32]) -> f64 {
         self.finite(self.distance(row), row)
     }
 
-    /// Gives the distance to `row` that [`Self::distances`] computed, computed anew where it does not fit an `f32`: rows that
-    /// are so far are told apart too.
+    /// Widens a result of [`Self::distances`], recomputing it if it overflowed `f32`, so that very distant rows still rank
+    /// correctly.
     #[inline]
     pub fn finite(&self, distance: f32, row: &[f32]) -> f64 {
         match distance.is_finite() {
@@ -85,10 +82,10 @@ impl PreparedQuery {
         }
     }
 
-    /// Computes the distance to each row: `rows` is `[n, dims]`, row after row, `out` is `[n]`.
+    /// Computes the distance to each row: `rows` is `[n, dims]` in row-major order, `out` is `[n]`.
     ///
     /// # Panics
-    /// Where `rows.len() != out.len() * dims`; callers bind dimensions first.
+    /// If `rows.len() != out.len() * dims`; callers bind dimensions first.
     pub fn distances(&self, rows: &[f32], out: &mut [f32]) {
         kernel::assert_shape(&self.query, rows, out);
         match self.metric {

@@ -1,4 +1,4 @@
-//! What the three metrics mean, stated once, in `f64`.
+//! Reference definitions of the three metrics, in `f64`.
 //!
 //! | metric | distance | range |
 //! |---|---|---|
@@ -7,7 +7,7 @@
 //! | dot product | `-(a.b)` | any |
 //!
 //! Smaller is nearer in all three. Components are finite; a distance is never NaN and never `-0.0`. As an `f32` it is
-//! infinite where the true value does not fit one; every distance fits an `f64`.
+//! infinite if the true value does not fit one; every distance fits an `f64`.
 
 use crate::types::DistanceMetric;
 
@@ -30,7 +30,7 @@ pub(super) fn by_definition(metric: DistanceMetric, query: &[f32], row: &[f32]) 
     distance + 0.0
 }
 
-/// Finishes a cosine distance from sums in `f32`; `None` where those sums cannot be trusted.
+/// Finishes a cosine distance from sums in `f32`; `None` if those sums cannot be trusted.
 ///
 /// Equal vectors have distance 0 exactly: their three sums are the same number, and
 /// `sqrt(x * x)` rounds back to `x` as long as the product neither overflows nor underflows.
@@ -41,7 +41,7 @@ pub(super) fn cosine(dot: f32, query_norm_squared: f32, row_norm_squared: f32) -
     sums_hold.then(|| (1.0 - cosine).clamp(0.0, 2.0))
 }
 
-/// Finishes a dot product distance; `None` where the sum overflowed, possibly to NaN.
+/// Finishes a dot product distance; `None` if the sum overflowed, possibly to NaN.
 #[inline]
 pub(super) fn dot_product(dot: f32) -> Option<f32> {
     dot.is_finite().then_some(0.0 - dot)

@@ -1,8 +1,8 @@
-//! Exact distances between vectors, as fast as memory delivers them.
+//! Vector distances, computed at memory bandwidth.
 //!
-//! Owns: what each metric means, the prepared query, the nearest few, the kernels and which of them this processor runs.
+//! Owns: metric definitions, the prepared query, top-k, the kernels and their runtime selection.
 //! Must not know: documents, schemas, segments, files, threads; a vector here is a slice of `f32`.
-//! Read first: `metric.rs` (the meaning), then [`PreparedQuery::distances`] (the one way in).
+//! Read first: `metric.rs` (the definitions), then [`PreparedQuery::distances`] (the entry point).
 
 mod distance;
 pub mod ivf;

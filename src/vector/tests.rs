@@ -38,7 +38,7 @@ fn distances_of_many_rows_match_definition() {
         for dims in dims_tested() {
             let mut numbers = Numbers(dims as u64);
             let (query, rows) = (numbers.take(dims), numbers.take(7 * dims));
-            // Terms are below 4 in size, and so is each rounded sum of cosine after division.
+            // Terms are below 4 in magnitude, as is each rounded cosine sum after division.
             let terms = if metric == Cosine {
                 4.0
             } else {
@@ -60,7 +60,7 @@ fn distances_of_many_rows_match_definition() {
     }
 }
 
-/// Answers must not change when data moves: between chunks, files or addresses.
+/// Results must not change when data moves between chunks, files or addresses.
 #[test]
 fn distances_however_batched_or_aligned_are_bitwise_equal() {
     const ROWS: usize = 300;
@@ -144,7 +144,7 @@ fn distances_of_overflowing_sums_are_not_nan() {
     }
 }
 
-/// Whoever ranks rows tells those apart too that lie beyond `f32`, and everything else as before.
+/// Distances that overflow `f32` stay distinguishable; all others are unchanged.
 #[test]
 fn finite_distances_are_those_of_f32_or_else_the_true_ones() {
     for (metric, query, row, expected) in [

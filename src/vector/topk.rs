@@ -1,12 +1,12 @@
-//! The `k` nearest of many, in memory bounded by `k`.
+//! Top-k selection in `O(k)` memory.
 
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;
 
-/// Room reserved up front; a larger `k` grows only as rows arrive.
+/// Maximum initial capacity; for a larger `k` the heap grows on demand.
 const RESERVED_MAX: usize = 1_024;
 
-/// A number that rows are ranked by: `f32`, or `f64` where distances may be beyond that.
+/// A ranking distance: `f32`, or `f64` if it may overflow `f32`.
 pub trait Distance: Copy + std::fmt::Debug {
     /// Farther than any row.
     const INFINITY: Self;
@@ -43,20 +43,19 @@ macro_rules! distance {
 distance!(f32);
 distance!(f64);
 
-/// Keeps the `k` smallest distances pushed; equal distances keep the smaller tie.
+/// Keeps the `k` smallest distances pushed; among equal distances the smaller tiebreaker wins.
 ///
-/// What is kept, and its order, depend on the set of pairs alone and not on the order they came in, as
-/// long as ties are distinct. `-0.0` counts as `0.0`. Distances are never NaN (kernels give none).
-/// Memory is `O(k)`, a push is `O(log k)` at worst and one comparison for most rows of a long scan.
+/// The result is independent of insertion order, provided tiebreakers are distinct. `-0.0` counts as `0.0`. Distances are never
+/// NaN (kernels return none). Memory is `O(k)`; a push is `O(log k)` at worst, and one comparison for most rows of a long scan.
 #[derive(Debug, Clone)]
 pub struct TopK<T, D = f32> {
     k: usize,
-    /// The farthest of those kept is on top.
+    /// A max-heap: the farthest candidate is on top.
     heap: BinaryHeap<Candidate<T, D>>,
 }
 
 impl<T: Ord, D: Distance> TopK<T, D> {
-    /// Makes an empty collection that keeps at most `k`; with `k = 0` it keeps none.
+    /// Creates an empty collector for at most `k` pairs; `k` may be 0.
     pub fn new(k: usize) -> Self {
         Self {
             k,
@@ -85,7 +84,7 @@ impl<T: Ord, D: Distance> TopK<T, D> {
 
     /// Returns the distance beyond which nothing can enter any more; infinity while there is room.
     ///
-    /// A pair at exactly this distance may still enter by its tie. With `k = 0` it is negative infinity.
+    /// A pair at exactly this distance may still win on its tiebreaker. With `k = 0` it is negative infinity.
     pub fn threshold(&self) -> D {
         if !self.is_full() {
             return D::INFINITY;
@@ -95,7 +94,7 @@ impl<T: Ord, D: Distance> TopK<T, D> {
             .map_or(D::NEG_INFINITY, |farthest| farthest.distance)
     }
 
-    /// The most pairs that are kept.
+    /// The maximum number of pairs kept.
     pub fn k(&self) -> usize {
         self.k
     }
@@ -105,14 +104,14 @@ impl<T: Ord, D: Distance> TopK<T, D> {
         self.heap.len() >= self.k
     }
 
-    /// Takes everything another collection kept: the result is as if its pairs had been pushed here.
+    /// Pushes all pairs of another collector.
     pub fn merge(&mut self, other: Self) {
         for candidate in other.heap {
             self.push(candidate.distance, candidate.tie);
         }
     }
 
-    /// Returns what was kept, nearest first, equal distances by ascending tie.
+    /// Returns the pairs, sorted by distance and then tiebreaker.
     pub fn into_sorted(self) -> Vec<(D, T)> {
         let sorted = self.heap.into_sorted_vec();
         sorted

@@ -1,4 +1,4 @@
-//! Proving a whole file as it is read, piece by piece, without holding it.
+//! Streaming verification of a whole file.
 
 use std::fmt;
 
@@ -9,10 +9,9 @@ use crate::error::Result;
 use crate::format::frame::corrupt;
 use crate::types::ObjectRef;
 
-/// A check of one file under way.
+/// A file verification in progress.
 ///
-/// Compares the bytes of a file with the reference to it and, where they are known, with the checksums of its
-/// blocks, which tell where the damage is.
+/// Compares a file with its reference and, if available, with its block checksums, which locate the corruption.
 pub struct FileCheck<'a> {
     file: &'a ObjectRef,
     sums: Option<&'a BlockSums>,
@@ -21,7 +20,7 @@ pub struct FileCheck<'a> {
 }
 
 impl<'a> FileCheck<'a> {
-    /// The bytes to push at once, at most: whole blocks.
+    /// Maximum bytes per push; a multiple of the block size.
     pub const PIECE_BYTES: u64 = 64 * SUM_BLOCK_BYTES as u64;
 
     /// Begins at the start of the file.
@@ -41,7 +40,7 @@ impl<'a> FileCheck<'a> {
         (self.read < end).then_some(self.read..end)
     }
 
-    /// Takes the bytes of `next`. Errors: `Corrupted` naming object, offset, expected and found.
+    /// Verifies the bytes of the range from `next`. Errors: `Corrupted` naming object, offset, expected and found.
     pub fn push(&mut self, bytes: &[u8]) -> Result<()> {
         let expected = self.next().map_or(0, |range| range.end - range.start);
         if bytes.len() as u64 != expected {
@@ -62,7 +61,7 @@ impl<'a> FileCheck<'a> {
         Ok(())
     }
 
-    /// Ends; `beyond` are bytes read after the end. Errors: `Corrupted`.
+    /// Completes the check; `beyond` holds any bytes read past the expected end. Errors: `Corrupted`.
     pub fn finish(self, beyond: &[u8]) -> Result<()> {
         if !beyond.is_empty() {
             let expected = self.file.bytes;
@@ -109,7 +108,7 @@ mod tests {
     fn file_whole_is_clean_and_damage_is_placed() {
         let bytes: Vec<u8> = (0..5_000_000_u32).map(|n| (n % 251) as u8).collect();
         let file = object_ref("f".to_owned(), &bytes);
-        // As in an index file: the sums cover all but the end.
+        // As in an index file, the checksums do not cover the end.
         let sums = BlockSums::of(bytes.get(..4_900_000).unwrap_or_default());
         for sums in [None, Some(&sums)] {
             check(&file, sums, &bytes).expect("it is whole");

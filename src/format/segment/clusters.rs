@@ -1,4 +1,4 @@
-//! The index of a vector attribute: its vectors as codes, in clusters.
+//! The IVF index of a vector attribute in a segment.
 //!
 //! Format: `docs/format/vectors.md`.
 
@@ -18,26 +18,25 @@ use crate::types::{AttrId, DistanceMetric, NamespaceSchema};
 use crate::vector::ivf::{self, Cluster, Clusters, Reach, build};
 use crate::vector::rabitq::{RowCodeBits, Space};
 
-/// Bytes of vectors below which a segment has no index of them: to compare all takes about 50 microseconds.
+/// Minimum bytes of vectors for an index. An exact scan of this much takes about 50 microseconds.
 const INDEXED_BYTES_MIN: u64 = 512 << 10;
-/// Picks the rotation, the samples and the first centroids, the same everywhere: vectors of all segments are to be
-/// in one space, so that a query is prepared once.
+/// Seed of the rotation, the samples and the initial centroids. Fixed, so that all segments share a space and a query is
+/// prepared only once.
 const SEED: u64 = 1;
 const ROW_BYTES: u64 = 4;
 
-/// Clusters of vector attributes in other segments, whose centroids a new index takes over where they suit: searches then
-/// rank them once for all these segments.
+/// Clusters of other segments, by attribute. A new index reuses suitable centroids, so that a search ranks them only once.
 pub type SharedClusters = BTreeMap<AttrId, Arc<VectorClusters>>;
 
-/// Sections of the index file, each after the first part of its name.
+/// Sections of the index file, each with its name prefix.
 pub(super) type Sections = [(&'static str, Vec<u8>); 3];
 
-/// Whether a segment has an index of so many vectors.
+/// Whether `n_vectors` vectors are enough for an index.
 pub fn is_indexed(n_vectors: u64, vector_bytes: usize) -> bool {
     n_vectors.saturating_mul(vector_bytes as u64) >= INDEXED_BYTES_MIN
 }
 
-/// Builds the indexes of all vector attributes of a segment that have many vectors.
+/// Builds an index for each vector attribute with enough vectors.
 pub(super) fn build_all(
     chunks: &[RecordBatch],
     schema: &NamespaceSchema,
@@ -51,7 +50,7 @@ pub(super) fn build_all(
     built.collect()
 }
 
-/// Builds the index of the vectors of a segment; `None` where they are few.
+/// Builds the index of one vector attribute; `None` if it has too few vectors.
 fn build(
     chunks: &[RecordBatch],
     attr: AttrId,
@@ -97,7 +96,7 @@ fn build(
     ])
 }
 
-/// Halves of a range, worked on at once at low priority: loading waits for them.
+/// Processes the two halves of a range in parallel at low priority, because ingestion waits for the result.
 struct Halves;
 
 impl build::Parts for Halves {
@@ -108,7 +107,7 @@ impl build::Parts for Halves {
     }
 }
 
-/// Does two things at once, the first on a thread of its own; one after the other where the system has no thread to give.
+/// Runs two closures in parallel, the first on a new thread; serially if no thread can be spawned.
 pub(super) fn at_once<A: Send, B>(
     beside: &(impl Fn() -> A + Sync),
     here: impl FnOnce() -> B,
@@ -125,7 +124,7 @@ pub(super) fn at_once<A: Send, B>(
     })
 }
 
-/// The vectors of some chunks by number, rows without one left out.
+/// The non-null vectors of several chunks, densely numbered.
 struct Vectors<'a> {
     dims: usize,
     row_bytes: usize,
@@ -152,7 +151,7 @@ impl<'a> Vectors<'a> {
                 found.row_bytes = vectors.dims() * vectors.element().bytes();
                 let has = |row: &usize| nulls.is_none_or(|nulls| nulls.is_valid(*row));
                 let present = (0..vectors.len()).filter(has);
-                // A segment has fewer rows than a u32 counts.
+                // A segment's row count fits in a u32.
                 found
                     .rows
                     .extend(present.map(|row| (number, start + row as u32)));
@@ -211,35 +210,35 @@ fn metric_code(metric: DistanceMetric) -> u32 {
     }
 }
 
-/// Where the index of a vector attribute lies in the index file.
+/// The byte ranges of a vector index in the index file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VectorIndex {
-    /// What [`VectorClusters::decode`] takes.
+    /// The input of [`VectorClusters::decode`].
     pub clusters: Range<u64>,
     pub(super) scan_codes: Range<u64>,
     pub(super) row_codes: Range<u64>,
 }
 
-/// The clusters of a vector attribute, opened.
+/// The decoded clusters of a vector attribute.
 #[derive(Debug)]
 pub struct VectorClusters {
     /// The space of its codes.
     pub space: Space,
-    /// Centroids, and which codes are whose.
+    /// Centroids and code offsets.
     pub clusters: Arc<Clusters>,
     place: VectorIndex,
-    /// Codes that are read together, ascending.
+    /// Code ranges that are read as a unit, in ascending order.
     pieces: Vec<Range<u64>>,
 }
 
-/// Codes of clusters that are numbered one after the other, and thus near each other, are read and kept together up to so
-/// many bytes: to find a piece takes longer than to look through a small cluster.
+/// Maximum size of a piece: the codes of consecutive, and thus nearby, clusters that are read and cached together. Looking up a
+/// piece costs more than scanning a small cluster.
 const PIECE_BYTES: u64 = 64 << 10;
 
 impl VectorClusters {
     /// Decodes the clusters of an index of `n_vectors` vectors of `dims` dimensions.
     ///
-    /// Errors: `Corrupted` naming `key` where they do not fit the segment, each other, or `metric`.
+    /// Errors: `Corrupted` naming `key` if they are inconsistent with the segment, each other or `metric`.
     pub fn decode(
         key: &str,
         place: &VectorIndex,
@@ -323,7 +322,7 @@ impl VectorClusters {
         sections.map(|section| section.end - section.start).sum()
     }
 
-    /// Where the scan codes of a cluster and the rows of its slots lie in the index file: what [`Self::split`] takes.
+    /// The index file range of a cluster's scan codes and row numbers: the input of [`Self::split`].
     pub fn scan_codes(&self, cluster: usize) -> Range<u64> {
         let (codes, slots) = (
             self.clusters.scan_range(cluster),
@@ -335,8 +334,8 @@ impl VectorClusters {
         at(codes.start, slots.start)..at(codes.end, slots.end)
     }
 
-    /// Runs of clusters whose codes take `most` bytes at most, one cluster at least, and where these lie; `codes` is
-    /// [`Self::scan_codes`] or [`Self::row_codes`].
+    /// Groups clusters into runs of at most `most` bytes, but at least one cluster, and returns them with their byte ranges.
+    /// `codes` is [`Self::scan_codes`] or [`Self::row_codes`].
     pub fn runs(
         &self,
         most: u64,
@@ -356,7 +355,7 @@ impl VectorClusters {
         runs
     }
 
-    /// The piece that codes of a cluster are read with.
+    /// The piece that contains a cluster's codes.
     pub fn piece_of(&self, codes: &Range<u64>) -> Range<u64> {
         let at = self
             .pieces
@@ -364,25 +363,25 @@ impl VectorClusters {
         self.pieces.get(at).unwrap_or(codes).clone()
     }
 
-    /// Where the row codes of a cluster lie in the index file.
+    /// The index file range of a cluster's row codes.
     pub fn row_codes(&self, cluster: usize) -> Range<u64> {
         let codes = self.clusters.codes_range(cluster);
         let start = self.place.row_codes.start;
         start + codes.start as u64..start + codes.end as u64
     }
 
-    /// Divides the bytes of a cluster's scan codes from those of its rows, u32 each.
+    /// Splits a cluster's bytes into scan codes and `u32` row numbers.
     pub fn split<'a>(&self, cluster: usize, bytes: &'a [u8]) -> (&'a [u8], &'a [u8]) {
         let codes = self.clusters.scan_range(cluster);
         bytes.split_at(codes.len().min(bytes.len()))
     }
 
-    /// Whether an index of so many vectors is to take over the centroids.
+    /// Whether an index of `n_vectors` vectors should reuse these centroids.
     pub fn suits(&self, n_vectors: u32) -> bool {
         build::is_shared(n_vectors, &self.clusters)
     }
 
-    /// The bytes it takes in memory, about.
+    /// Approximate memory usage in bytes.
     pub fn memory_bytes(&self) -> u64 {
         self.clusters.memory_bytes() as u64
     }

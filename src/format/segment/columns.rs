@@ -1,4 +1,4 @@
-//! Reading columns without IO: says which bytes it needs, is fed, gives batches.
+//! A sans-I/O column reader: requests byte ranges, is fed their bytes, and returns batches.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -20,24 +20,24 @@ use crate::types::AttrId;
 /// The name of the first column of a read without ids: the number of the row in the segment, UInt32.
 pub const ROW_COLUMN: &str = "$row";
 
-/// What a read needs next, or has.
+/// The result of one step of a column read.
 #[derive(Debug)]
 pub enum ColumnStep {
     /// Fetch these ranges of the Parquet file and `feed` them.
     Need(Vec<Range<u64>>),
-    /// Rows in the layout of `rows`, in the order of their numbers.
+    /// A batch in the layout of `rows`, in row order.
     Batch(RecordBatch),
-    /// There is no more.
+    /// The read is complete.
     Done,
 }
 
-/// A read of some columns of some rows of a segment.
+/// A read of selected columns and rows of a segment.
 ///
-/// Whoever drives it checks the bytes against the footer's sums before they are fed.
+/// The caller must verify bytes against the footer's checksums before feeding them.
 #[derive(Debug)]
 pub struct ColumnRead {
     key: Arc<str>,
-    /// `None` where no column of the file is read.
+    /// `None` if no column of the file is read.
     decoder: Option<ParquetPushDecoder>,
     schema: SchemaRef,
     with_id: bool,
@@ -45,7 +45,7 @@ pub struct ColumnRead {
     batch_rows: usize,
 }
 
-/// The numbers of the rows that are still to come.
+/// The row numbers still to be read.
 #[derive(Debug)]
 enum Rows {
     All(Range<u32>),
@@ -55,9 +55,9 @@ enum Rows {
 impl ColumnRead {
     /// Prepares to read the attributes of `rows`, ascending, or of all rows.
     ///
-    /// With `with_id` the first column is `id`, as everywhere; without, it is `ROW_COLUMN`, so that
-    /// `rows::column` finds attributes at the usual places. An attribute that the segment does not have is
-    /// left out, which reads as null. Errors: `Internal` if the rows are not ascending or out of range.
+    /// The first column is `id` if `with_id`, otherwise `ROW_COLUMN`, so that `rows::column` finds attributes at their usual
+    /// positions. An attribute missing from the segment is omitted and reads as null. Errors: `Internal` if the rows are
+    /// unsorted or out of range.
     pub fn new(
         footer: &Footer,
         attrs: &[AttrId],
@@ -113,7 +113,7 @@ impl ColumnRead {
         })
     }
 
-    /// Goes on as far as the bytes fed so far allow. Errors: `Corrupted` if they do not decode.
+    /// Advances as far as the bytes fed so far allow. Errors: `Corrupted` if they fail to decode.
     pub fn step(&mut self) -> Result<ColumnStep> {
         let Some(decoder) = &mut self.decoder else {
             let rows = self.rows.take(self.batch_rows);
@@ -141,7 +141,7 @@ impl ColumnRead {
         }
     }
 
-    /// Takes the bytes of ranges that `step` asked for. Errors: `Internal` if lengths differ.
+    /// Supplies the bytes of the ranges that `step` requested. Errors: `Internal` on a length mismatch.
     pub fn feed(&mut self, ranges: Vec<Range<u64>>, bytes: Vec<Bytes>) -> Result<()> {
         let fits = ranges.len() == bytes.len()
             && ranges.iter().zip(&bytes).all(|(range, bytes)| {
@@ -219,7 +219,7 @@ fn decoder(
         .map_err(|error| undecoded(footer.key(), error))
 }
 
-/// Runs of wanted and unwanted rows.
+/// Converts row numbers to runs of selected and skipped rows.
 fn selection(rows: &[u32], n_rows: u32) -> RowSelection {
     let mut selectors: Vec<RowSelector> = Vec::new();
     let mut next = 0;
@@ -248,7 +248,7 @@ fn undecoded(key: &str, error: parquet::errors::ParquetError) -> Error {
     .with_source(error)
 }
 
-/// Drives a read whose whole file is in memory, and gives all rows.
+/// Runs a read against an in-memory file and returns all rows.
 ///
 /// Errors: like `step`; `Corrupted` if the file is too short for a range.
 pub fn read_all(read: &mut ColumnRead, file: &Bytes) -> Result<Vec<RecordBatch>> {

@@ -1,4 +1,4 @@
-//! The footer of an index file: all that must be known to read any part of a segment, in one blob.
+//! The index file footer: a single blob with all metadata needed to read any part of a segment.
 //!
 //! Format: `docs/format/segment.md`.
 
@@ -23,7 +23,7 @@ use crate::format::json;
 use crate::index::{AttributeIndex, Indexed, Section, SparseIndex, TextIndex, TextSection};
 use crate::types::{AttrId, AttributeType, DocId, FooterRef, IdKind, Stats, limits};
 
-/// Names of sections and parts. Those of one attribute end in its number.
+/// Names of sections and parts. Per-attribute names end in the attribute number.
 pub(super) mod names {
     pub(in super::super) const IDS: &str = "ids";
     pub(in super::super) const CHECKS: &str = "checks.";
@@ -41,7 +41,7 @@ pub(super) mod names {
     pub(in super::super) const TEXT: &str = "text.";
 }
 
-/// In which order the rows of a segment are.
+/// The sort order of a segment's rows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RowOrder {
@@ -52,7 +52,7 @@ pub enum RowOrder {
 /// A range of bytes, written `[start, end]`.
 type Span = (u64, u64);
 
-/// The first thing in a footer: what is where, as JSON.
+/// The JSON table of contents at the start of a footer.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Head {
@@ -66,7 +66,7 @@ pub(super) struct Head {
     pub(super) stats: Stats,
     /// Parts of the index file before the footer.
     pub(super) sections: BTreeMap<String, Span>,
-    /// Parts of the footer, counted from the end of this head.
+    /// Parts of the footer, with offsets relative to the end of this head.
     pub(super) parts: BTreeMap<String, Span>,
 }
 
@@ -82,19 +82,19 @@ pub(super) struct ColumnHead {
 /// An attribute's column in a segment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Column {
-    /// Which attribute.
+    /// The attribute.
     pub attr: AttrId,
-    /// Its type when the segment was made; only `[]unknown` can have grown since.
+    /// The type when the segment was written; only `[]unknown` can have been refined since.
     pub kind: AttributeType,
     /// Rows without a value.
     pub nulls: u64,
-    /// Its place among the columns of the Parquet file.
+    /// The root column index in the Parquet file.
     pub(super) root: usize,
-    /// Its field in the layout of `rows`.
+    /// The Arrow field in the layout of `rows`.
     pub(super) field: FieldRef,
 }
 
-/// Head and parts of a footer that is being made.
+/// A footer under construction.
 #[derive(Debug)]
 pub(super) struct FooterDraft {
     pub(super) head: Head,
@@ -109,7 +109,7 @@ impl FooterDraft {
         self.head.parts.insert(name, span);
     }
 
-    /// Appends a section to the index file, and notes where it is.
+    /// Appends a section to the index file and records its range.
     pub(super) fn section(&mut self, name: String, index: &mut Vec<u8>, bytes: &[u8]) {
         let start = index.len() as u64;
         index.extend_from_slice(bytes);
@@ -117,7 +117,7 @@ impl FooterDraft {
         self.head.sections.insert(name, span);
     }
 
-    /// Seals the footer and says where it lies in an index file of `offset` bytes so far.
+    /// Seals the footer and returns it with a reference to it at `offset` in the index file.
     pub(super) fn seal(&self, offset: u64) -> Result<(Vec<u8>, FooterRef)> {
         let head = json::encode(&self.head)?;
         let mut payload = Vec::with_capacity(4 + head.len() + self.parts.len());
@@ -135,7 +135,7 @@ impl FooterDraft {
     }
 }
 
-/// A decoded footer: the way into both files of a segment.
+/// A decoded footer: the entry point to both files of a segment.
 #[derive(Debug, Clone)]
 pub struct Footer {
     key: Arc<str>,
@@ -158,7 +158,7 @@ pub struct Footer {
 }
 
 impl Footer {
-    /// Decodes the footer that `place` names in the index file `key`, and proves it by its hash first.
+    /// Verifies the hash of the footer at `place` in the index file `key`, then decodes it.
     ///
     /// Errors: `Corrupted` if length or hash differ, and like `decode`.
     pub fn open(key: &str, place: &FooterRef, bytes: &[u8]) -> Result<Self> {
@@ -191,7 +191,7 @@ impl Footer {
         Ok(footer)
     }
 
-    /// Decodes a footer; its envelope proves the bytes before any of them is believed.
+    /// Decodes a footer after verifying its envelope.
     ///
     /// Errors: `Corrupted` naming `key`; `Unavailable` for an unknown format.
     pub fn decode(key: &str, bytes: &[u8]) -> Result<Self> {
@@ -244,8 +244,8 @@ impl Footer {
         })
     }
 
-    /// Makes what reads the columns of a whole Parquet file that has no index file: it finds no id, no vector and
-    /// nothing by an index. `head` has no parts. Errors: `Corrupted` naming `key` where columns are not those of the head.
+    /// Creates a footer for reading the columns of a Parquet file without its index file. It supports no id, vector or index
+    /// lookups, and `head` has no parts. Errors: `Corrupted` naming `key` if the columns do not match `head`.
     pub(super) fn bare(key: &str, file: &Bytes, head: Head) -> Result<Self> {
         let rows = u32::try_from(head.rows)
             .ok()
@@ -274,8 +274,8 @@ impl Footer {
         })
     }
 
-    /// Finds the footer at the end of an index file and decodes it, for those who hold no reference to it;
-    /// `None` if it does not lie wholly in `end`, the last bytes of the file.
+    /// Locates and decodes a footer without a reference to it; `None` unless it lies entirely in `end`, the last bytes of the
+    /// index file.
     ///
     /// Errors: like `decode`.
     pub fn find(key: &str, end: &[u8]) -> Result<Option<Self>> {
@@ -297,7 +297,7 @@ impl Footer {
         self.rows
     }
 
-    /// In which order they are.
+    /// The sort order of the rows.
     pub fn row_order(&self) -> RowOrder {
         self.row_order
     }
@@ -307,7 +307,7 @@ impl Footer {
         self.logical_bytes
     }
 
-    /// What the segment holds at a glance.
+    /// The segment's summary statistics.
     pub fn stats(&self) -> &Stats {
         &self.stats
     }
@@ -327,7 +327,7 @@ impl Footer {
         &self.index_sums
     }
 
-    /// Its attributes, ascending.
+    /// The columns, sorted by attribute.
     pub fn columns(&self) -> &[Column] {
         &self.columns
     }
@@ -340,8 +340,7 @@ impl Footer {
         self.columns.get(at.ok()?)
     }
 
-    /// The bytes that these columns, with or without the ids, take once decompressed: how much of them to
-    /// read at once.
+    /// The uncompressed size of these columns, optionally with the ids. Used to size reads.
     pub fn column_bytes(&self, attrs: &[AttrId], with_id: bool) -> u64 {
         let ids = with_id.then_some(0);
         let columns = attrs.iter().filter_map(|attr| self.column(*attr));
@@ -352,12 +351,12 @@ impl Footer {
         metadata::uncompressed_bytes(self.parquet.metadata(), &roots)
     }
 
-    /// Where a named section of the index file lies.
+    /// The byte range of a named section of the index file.
     pub fn section(&self, name: &str) -> Option<Range<u64>> {
         self.sections.get(name).map(|span| span.0..span.1)
     }
 
-    /// All sections of the index file: where each begins and ends.
+    /// The byte ranges of all sections of the index file.
     pub fn sections(&self) -> &BTreeMap<String, (u64, u64)> {
         &self.sections
     }
@@ -367,7 +366,7 @@ impl Footer {
         self.vectors.iter().find(|pages| pages.attr() == attr)
     }
 
-    /// Finds the index of a vector attribute; `None` where all its vectors are to be compared.
+    /// Finds the index of a vector attribute; `None` if it needs an exact scan.
     pub fn vector_index(&self, attr: AttrId) -> Option<VectorIndex> {
         let section = |name: &str| self.section(&format!("{name}{}", attr.0));
         Some(VectorIndex {
@@ -377,7 +376,7 @@ impl Footer {
         })
     }
 
-    /// Says what the segment has of an attribute for filters.
+    /// Returns an attribute's filter index, or the reason it has none.
     pub fn indexed(&self, attr: AttrId) -> Indexed {
         match (self.attributes.get(&attr), self.column(attr)) {
             (Some(index), _) => Indexed::By(Arc::clone(index)),
@@ -386,7 +385,7 @@ impl Footer {
         }
     }
 
-    /// The inverted lists of an attribute of sparse vectors, if the segment has them.
+    /// The inverted index of a sparse vector attribute, if the segment has one.
     pub fn sparse(&self, attr: AttrId) -> Option<&Arc<SparseIndex>> {
         self.sparse.get(&attr)
     }
@@ -396,24 +395,24 @@ impl Footer {
         self.texts.get(&attr)
     }
 
-    /// Whether an id may be in the segment; `false` is certain.
+    /// Whether an id may be in the segment; there are no false negatives.
     pub fn may_contain(&self, id: &DocId) -> bool {
         self.ids.may_contain(id)
     }
 
-    /// Lists the id blocks to read from the index file to look these ids up, by offset, each once. Ids that
-    /// the filter rules out are in none. Ids may be in any order.
+    /// Lists the distinct id blocks needed to look up `ids`, sorted by offset. Skips ids that the Bloom filter rules out. `ids`
+    /// may be in any order.
     pub fn id_reads(&self, ids: &[DocId]) -> Vec<IdRead> {
         self.ids.reads(ids)
     }
 
-    /// Lists the id blocks to read for the ids of these rows, ascending; `None` where the Parquet file has to tell them.
+    /// Lists the id blocks that hold the ids of the sorted `rows`; `None` if they must be read from the Parquet file.
     pub fn row_id_reads(&self, rows: &[u32]) -> Option<Vec<RowIdRead>> {
         let RowOrder::Ids = self.row_order;
         self.ids.of_rows(rows)
     }
 
-    /// The id block in which ids before this one end, where rows are in the order of ids; `None` if there are none.
+    /// The last id block that starts at or before `id`, if any. Assumes rows are sorted by id.
     pub fn id_block_before(&self, id: &DocId) -> Option<Range<u64>> {
         self.ids.block_before(id)
     }
@@ -423,9 +422,9 @@ impl Footer {
         IdBlock::decode(&self.key, self.ids.kind, u64::from(self.rows), bytes)
     }
 
-    /// The bytes it takes in memory, about.
+    /// Approximate memory usage in bytes.
     pub fn memory_bytes(&self) -> usize {
-        // Decoded Parquet metadata takes a few times its bytes.
+        // Decoded Parquet metadata is several times its encoded size.
         size_of::<Self>()
             + self
                 .parquet
@@ -461,7 +460,7 @@ impl Footer {
         &self.id_field
     }
 
-    /// Rows of one batch of a read.
+    /// Rows per read batch.
     pub(super) fn batch_rows(&self) -> usize {
         super::batch_rows(self.logical_bytes)
     }
@@ -573,7 +572,7 @@ fn section(key: &str, sections: &BTreeMap<String, Span>, name: &str) -> Result<R
     }
 }
 
-/// The binary parts behind the head.
+/// The binary parts that follow the head.
 struct Parts<'a> {
     key: &'a str,
     spans: &'a BTreeMap<String, Span>,

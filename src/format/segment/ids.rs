@@ -1,4 +1,4 @@
-//! Finding a document by its id: a filter that says no, and sorted blocks that say where.
+//! The id index: a Bloom filter, and sorted blocks that map ids to rows.
 //!
 //! Format: `docs/format/segment.md`.
 
@@ -14,11 +14,11 @@ use crate::format::frame::{Cursor, corrupt};
 use crate::rows;
 use crate::types::{DocId, IdKind, limits};
 
-/// An id block is closed before it would pass this.
+/// Maximum size of an id block.
 pub const ID_BLOCK_BYTES_MAX: usize = 64 << 10;
-/// Bits of the filter for each id.
+/// Bloom filter bits per id.
 const FILTER_BITS: u64 = 10;
-/// Bytes of a block of the filter: eight words, one bit of each is set for an id.
+/// Size of a filter block: eight words, in each of which an id sets one bit.
 const FILTER_BLOCK_BYTES: usize = 32;
 /// Odd multipliers that spread one hash over the eight words.
 const SALTS: [u32; 8] = [
@@ -32,7 +32,7 @@ const SALTS: [u32; 8] = [
     0x5c6b_fb31,
 ];
 
-/// The bytes of an id that are hashed and stored: numbers highest byte first, so that all order by bytes.
+/// Passes an id's hashed and stored form to a closure. Numbers are big-endian, so that all ids sort bytewise.
 fn with_bytes<T>(id: &DocId, use_them: impl FnOnce(&[u8]) -> T) -> T {
     match id {
         DocId::Uint(id) => use_them(&id.to_be_bytes()),
@@ -113,34 +113,34 @@ fn masks(hash: u64) -> impl Iterator<Item = u32> {
         .map(move |salt| 1 << (low.wrapping_mul(salt) >> 27))
 }
 
-/// Where one block of ids lies.
+/// The first id and byte range of an id block.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Place {
     first: DocId,
     range: Range<u64>,
 }
 
-/// A block of ids to be fetched from the index file, and which of the ids asked for may be in it.
+/// An id block to fetch from the index file, and the requested ids it may contain.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct IdRead {
     /// The bytes to fetch; `IdBlock::decode` takes exactly these.
     pub range: Range<u64>,
-    /// Positions in the list of ids asked for.
+    /// Positions in the list of requested ids.
     pub ids: Vec<usize>,
 }
 
-/// A block of ids to be fetched from the index file for the ids of some of its rows.
+/// An id block to fetch from the index file to map rows to ids.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RowIdRead {
     /// The bytes to fetch; `IdBlock::open` takes exactly these.
     pub range: Range<u64>,
     /// The row of its first id.
     pub first_row: u32,
-    /// The rows asked for.
+    /// The requested rows.
     pub rows: Vec<u32>,
 }
 
-/// What a footer keeps about ids: the filter and the first id of each block.
+/// The footer's id metadata: the Bloom filter and the first id of each block.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct IdDirectory {
     pub(super) kind: IdKind,
@@ -149,7 +149,7 @@ pub(super) struct IdDirectory {
 }
 
 impl IdDirectory {
-    /// A directory of no ids.
+    /// An empty directory.
     pub(super) fn empty(kind: IdKind) -> Self {
         Self {
             kind,
@@ -179,8 +179,8 @@ impl IdDirectory {
             .collect()
     }
 
-    /// The blocks that have the ids of these rows, ascending, where rows are in the order of ids; `None` where only the
-    /// blocks tell how many ids they have.
+    /// Lists the blocks that hold the ids of the sorted `rows`, assuming id order. `None` for variable-width ids, whose count
+    /// per block is not in the directory.
     pub(super) fn of_rows(&self, rows: &[u32]) -> Option<Vec<RowIdRead>> {
         let width = match self.kind {
             IdKind::Uint => 8,
@@ -210,7 +210,7 @@ impl IdDirectory {
         Some(reads)
     }
 
-    /// The block in which ids before this one end; `None` if there are none.
+    /// The last block that starts at or before `id`, if any.
     pub(super) fn block_before(&self, id: &DocId) -> Option<Range<u64>> {
         let after = self.places.partition_point(|place| place.first <= *id);
         Some(self.places.get(after.checked_sub(1)?)?.range.clone())
@@ -286,7 +286,7 @@ fn id_of(key: &str, kind: IdKind, bytes: &[u8]) -> Result<DocId> {
     id.ok_or_else(|| corrupt(key, "id", kind.name(), bytes.escape_ascii()))
 }
 
-/// Builds the section of id blocks and the directory of it; the section starts at offset `at`.
+/// Builds the id section, which starts at offset `at`, and its directory.
 pub(super) fn build(kind: IdKind, chunks: &[RecordBatch], at: u64) -> (Vec<u8>, IdDirectory) {
     let rows = chunks.iter().map(|chunk| chunk.num_rows() as u64).sum();
     let mut filter = IdFilter::new(rows);
@@ -327,7 +327,7 @@ struct OpenBlock {
 }
 
 impl OpenBlock {
-    /// Its length when closed, offsets counted even where ids have one width.
+    /// The encoded size, counting offsets even for fixed-width ids.
     fn bytes(&self) -> usize {
         4 + self.ids.len() + 8 * self.rows.len()
     }
@@ -356,7 +356,7 @@ impl OpenBlock {
     }
 }
 
-/// One decoded block: ids in order, each with its row.
+/// A decoded id block: sorted ids, each with its row.
 #[derive(Debug, Clone)]
 pub struct IdBlock<'a> {
     kind: IdKind,
@@ -386,7 +386,7 @@ impl<'a> IdBlock<'a> {
         Ok(block)
     }
 
-    /// Opens a block without a look at each id: enough to ask for the ids of rows. Errors: `Corrupted` if a length is wrong.
+    /// Opens a block without validating each id, which suffices for lookups by row. Errors: `Corrupted` if a length is wrong.
     pub fn open(key: &'a str, kind: IdKind, bytes: &'a [u8]) -> Result<Self> {
         let mut cursor = Cursor::new(key, bytes);
         let count = cursor.u32()? as usize;
@@ -415,8 +415,7 @@ impl<'a> IdBlock<'a> {
         }
     }
 
-    /// Gives the id of a row, where the first of this block has `first_row`. Errors: `Corrupted` if it is not where it
-    /// should be.
+    /// Returns the id of `row`, given the block's `first_row`. Errors: `Corrupted` if the row is not at its expected position.
     pub fn id_of_row(&self, key: &str, first_row: u32, row: u32) -> Result<DocId> {
         let at = row.wrapping_sub(first_row) as usize;
         match (self.row(at) == Some(row), self.id(at)) {
@@ -430,13 +429,13 @@ impl<'a> IdBlock<'a> {
         }
     }
 
-    /// Gives the row of an id; `None` if it is not in this block.
+    /// Returns the row of an id; `None` if it is not in this block.
     pub fn find(&self, id: &DocId) -> Option<u32> {
         let at = self.place(id)?.ok()?;
         self.row(at)
     }
 
-    /// Gives the last row of this block whose id is below `id`, or with `or_equal` no higher; `None` if there is none.
+    /// Returns the last row of this block whose id is less than `id`, or equal to it with `or_equal`; `None` if there is none.
     pub fn last_before(&self, id: &DocId, or_equal: bool) -> Option<u32> {
         let below = match self.place(id)? {
             Ok(at) => at + usize::from(or_equal),
@@ -445,7 +444,7 @@ impl<'a> IdBlock<'a> {
         self.row(below.checked_sub(1)?)
     }
 
-    /// Where an id is among those of this block, or would be; `None` for an id of another kind.
+    /// Binary-searches the block for an id; `None` for an id of another kind.
     fn place(&self, id: &DocId) -> Option<std::result::Result<usize, usize>> {
         if id.kind() != self.kind {
             return None;

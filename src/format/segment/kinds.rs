@@ -1,4 +1,4 @@
-//! What a Parquet file alone tells of its columns, with the help of the namespace's schema where that leaves a choice.
+//! Inference of column types from a Parquet file, with the namespace schema resolving ambiguities.
 
 use std::collections::BTreeMap;
 
@@ -24,9 +24,9 @@ const SCALARS: [ScalarType; 7] = [
 
 /// Finds the kind of the ids and the type of each attribute's column.
 ///
-/// An attribute that `schema` has is of the type it has there, unless the column is of another: lists that were only
-/// ever empty have no type yet. One that was dropped since may be taken for another type that is stored alike: nobody
-/// asks for it. Errors: `Corrupted` naming `key` where a column is none that segments have.
+/// An attribute takes its type from `schema` unless the column contradicts it, as with lists that were always empty and so
+/// untyped. A dropped attribute may be mistaken for a type with the same storage, but is never queried. Errors: `Corrupted`
+/// naming `key` if a column is not valid in a segment.
 pub(super) fn of_columns(
     key: &str,
     parquet: &ArrowReaderMetadata,
@@ -55,7 +55,7 @@ pub(super) fn of_columns(
     Ok((id_kind, kinds))
 }
 
-/// The type of an attribute whose column is of this Arrow type outside: the one that is known, if it is stored so.
+/// Infers an attribute type from the file's Arrow type, preferring `known` if its storage matches.
 fn kind_of(outside: &DataType, known: Option<AttributeType>) -> Option<AttributeType> {
     let scalars = SCALARS.into_iter().map(AttributeType::Scalar);
     let arrays = SCALARS.into_iter().map(AttributeType::Array);
@@ -106,7 +106,7 @@ mod tests {
             let stored = outside_type(&layout::attribute_type(unknown));
             assert_eq!(stored, outside, "{kind} taken for {unknown}");
         }
-        // Lists that got their type after the segment was made.
+        // A list whose element type was inferred after the segment was written.
         let empty = outside_type(&layout::attribute_type(AttributeType::ArrayUnknown));
         let known = Some(AttributeType::Array(ScalarType::String));
         assert_eq!(kind_of(&empty, known), Some(AttributeType::ArrayUnknown));

@@ -1,7 +1,7 @@
-//! Merging segments: which row of which input becomes which row of which output.
+//! Merge planning: maps input rows to output rows.
 //!
-//! Decided by ids alone, which every input has in ascending order. Documents are read and sealed afterwards, one output
-//! at a time, so that memory is bounded by an output and not by the inputs.
+//! The plan needs only the ids, which are sorted in every input. Documents are then read and sealed one output at a time, so
+//! memory is bounded by the size of an output rather than of the inputs.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -13,42 +13,42 @@ use crate::error::{Error, Result};
 use crate::rows;
 use crate::types::DocId;
 
-/// Fractions of a byte that rows are weighed in.
+/// Fractional bits of the fixed-point row weights.
 const WEIGHT_SHIFT: u32 = 16;
 
 /// An input of a merge.
 #[derive(Debug, Clone)]
 pub struct MergeSource {
-    /// Names it in errors.
+    /// The name used in errors.
     pub name: String,
-    /// The ids of all its rows, in the order of rows.
+    /// All ids, in row order.
     pub ids: Vec<ArrayRef>,
-    /// Rows that are left out.
+    /// Deleted rows, which the merge drops.
     pub gone: RoaringBitmap,
-    /// What its rows weigh together, in any unit that is the same for all inputs.
+    /// Total weight of the rows, in any unit common to all inputs.
     pub weight: u64,
 }
 
-/// Where a row of an output comes from.
+/// The source of an output row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Origin {
     input: u16,
     row: u32,
 }
 
-/// The rows of one output, in the order of their ids: 8 bytes a row.
+/// The rows of one output, in id order. Takes 8 bytes per row.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct MergePart {
     origins: Vec<Origin>,
 }
 
 impl MergePart {
-    /// Its rows; at least one.
+    /// The row count, at least 1.
     pub fn rows(&self) -> u64 {
         self.origins.len() as u64
     }
 
-    /// The rows it takes of each of `inputs` inputs, ascending.
+    /// The sorted rows taken from each of the `inputs` inputs.
     pub fn taken(&self, inputs: usize) -> Vec<Vec<u32>> {
         let mut taken = vec![Vec::new(); inputs];
         for origin in &self.origins {
@@ -59,7 +59,7 @@ impl MergePart {
         taken
     }
 
-    /// Which of its rows are gone, where those of each input are.
+    /// Maps the inputs' deleted rows to this output's row numbers.
     pub fn gone(&self, of_inputs: &[RoaringBitmap]) -> RoaringBitmap {
         let rows = self.origins.iter().zip(0_u32..);
         let gone = rows.filter(|(origin, _)| {
@@ -70,19 +70,19 @@ impl MergePart {
     }
 }
 
-/// The rows of an input that are still to come.
+/// A cursor over the live rows of an input.
 struct Cursor<'a> {
     source: &'a MergeSource,
     chunk: usize,
-    /// In the chunk.
+    /// Position within the chunk.
     at: usize,
-    /// In the input.
+    /// Row number within the input.
     row: u32,
     last: Option<DocId>,
 }
 
 impl Cursor<'_> {
-    /// The next live row. Errors: `Corrupted` where ids do not ascend.
+    /// Returns the next live row. Errors: `Corrupted` if ids are out of order.
     fn next(&mut self) -> Result<Option<(DocId, u32)>> {
         while let Some(ids) = self.source.ids.get(self.chunk) {
             if self.at == ids.len() {
@@ -106,13 +106,13 @@ impl Cursor<'_> {
     }
 }
 
-/// Plans a merge into about `parts` outputs of about the same weight; none where no row lives.
+/// Plans a merge into about `parts` outputs of similar weight; none if no row is live.
 ///
-/// Every live row of every input is in one output, once. Takes 8 bytes a row and what the ids take. Errors: `Corrupted`
-/// naming the inputs where ids do not ascend or one lives twice; `Internal` for more than 65,536 inputs.
+/// Each live row appears in exactly one output. Uses 8 bytes per row, plus the ids. Errors: `Corrupted` naming the inputs if
+/// ids are out of order or an id is live twice; `Internal` for more than 65,536 inputs.
 pub fn plan_merge(sources: &[MergeSource], parts: u64) -> Result<Vec<MergePart>> {
     let mut cursors: Vec<Cursor<'_>> = sources.iter().map(cursor).collect();
-    // By id, then by input: two rows of one id come one after the other.
+    // Ordered by id, then input, so that duplicate ids are adjacent.
     let mut next: BinaryHeap<Reverse<(DocId, u16, u32)>> = BinaryHeap::new();
     for (input, cursor) in cursors.iter_mut().enumerate() {
         let input = u16::try_from(input)
@@ -223,7 +223,7 @@ mod tests {
             plan[0].taken(4),
             [vec![0, 1, 3], vec![0, 1, 3], vec![], vec![]]
         );
-        // What dies in the inputs later, rows that were left out among it.
+        // Later deletions in the inputs, including rows that the merge dropped.
         let died = [
             [1_u32, 2].into_iter().collect(),
             RoaringBitmap::from([0, 2, 3]),
@@ -274,7 +274,7 @@ mod tests {
             assert_eq!(error.kind(), ErrorKind::Corrupted);
             assert!(error.message().contains(names), "{error}");
         }
-        // One of the two is gone.
+        // A duplicate is allowed if one copy is deleted.
         let sources = [source("a", &[&[1, 2]], &[1]), source("b", &[&[2]], &[])];
         assert_eq!(plan_merge(&sources, 1).expect("a plan")[0].rows(), 2);
     }

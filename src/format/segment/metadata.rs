@@ -1,4 +1,4 @@
-//! The copy of the Parquet file's own footer: decoded, and held against what our footer says.
+//! Decodes the embedded copy of the Parquet footer and validates it against the segment footer.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -21,16 +21,16 @@ use crate::format::frame::corrupt;
 use crate::rows::layout;
 use crate::types::{AttrId, AttributeSchema};
 
-/// A page of a column: its rows, and its bytes with its header.
+/// The rows and end offset of a column page.
 #[derive(Debug, Clone)]
 pub(super) struct PagePlace {
     pub(super) rows: Range<u32>,
     pub(super) end: u64,
 }
 
-/// Where the end of a Parquet file starts that has all of its metadata: the indexes of pages, the footer.
+/// The offset of a Parquet file's trailing metadata: the page indexes and the footer.
 ///
-/// Errors: `Corrupted` if the file is no Parquet file.
+/// Errors: `Corrupted` if the file is not valid Parquet.
 pub(super) fn tail_start(key: &str, file: &Bytes) -> Result<u64> {
     let metadata = decode(key, file.len() as u64, file.clone())?;
     let columns = metadata
@@ -48,7 +48,7 @@ pub(super) fn tail_start(key: &str, file: &Bytes) -> Result<u64> {
         .ok_or_else(|| corrupt(key, "index of pages", "one", "none"))
 }
 
-/// Decodes the end of a Parquet file of `file_bytes`. The caller has proved the bytes.
+/// Decodes the trailing metadata of a Parquet file of `file_bytes`. The caller must have verified the bytes.
 pub(super) fn decode(key: &str, file_bytes: u64, tail: Bytes) -> Result<ArrowReaderMetadata> {
     let undecoded = |error: ParquetError| {
         corrupt(
@@ -95,8 +95,8 @@ pub(super) fn decode(key: &str, file_bytes: u64, tail: Bytes) -> Result<ArrowRea
     }
 }
 
-/// Whether the pages of a column lie in its bytes, these in the file, and the rows are all covered: the
-/// reader of pages counts on it.
+/// Whether the pages lie within their column chunk and cover all rows, and the chunk lies within the file. The page reader
+/// relies on this.
 fn in_order(
     file_bytes: u64,
     rows: i64,
@@ -123,7 +123,7 @@ fn in_order(
     fits && 0 <= start && start <= data && first_is_zero && in_order && row < rows
 }
 
-/// Pairs the columns of the file with those of the head: by field id, which never changes.
+/// Matches the file's columns to the head's by field id, which never changes.
 pub(super) fn columns(
     key: &str,
     parquet: &ArrowReaderMetadata,
@@ -182,7 +182,7 @@ pub(super) fn field_id(field: &FieldRef) -> Option<u64> {
     field.metadata().get(layout::FIELD_ID_KEY)?.parse().ok()
 }
 
-/// The bytes of some root columns in all row groups, decompressed.
+/// The uncompressed size of the given root columns across all row groups.
 pub(super) fn uncompressed_bytes(metadata: &ParquetMetaData, roots: &[usize]) -> u64 {
     let schema = metadata.file_metadata().schema_descr();
     let groups = metadata.row_groups().iter();
@@ -195,9 +195,9 @@ pub(super) fn uncompressed_bytes(metadata: &ParquetMetaData, roots: &[usize]) ->
         .fold(0, u64::saturating_add)
 }
 
-/// Lists the pages of a column that has one leaf, in the order of rows.
+/// Lists the pages of a single-leaf column, in row order.
 ///
-/// Errors: `Corrupted` if there is no such column, or the index of pages does not cover all rows.
+/// Errors: `Corrupted` if there is no such column, or the page index does not cover all rows.
 pub(super) fn pages(
     key: &str,
     metadata: &ParquetMetaData,

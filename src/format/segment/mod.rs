@@ -1,8 +1,8 @@
-//! Segments: the two immutable files of a set of rows, and how any part of them is found and proved.
+//! Segments: the two immutable files of a set of rows, and how to locate and verify any part of them.
 //!
-//! Owns: `.parquet` (the documents), `.idx` (what is derived from them) and its footer. Rows are numbered
-//! once: row r of the Parquet file is row r everywhere. Nothing here reads: callers ask which bytes are
-//! needed, fetch them, check them against the sums of the footer, and hand them in.
+//! Owns: `.parquet` (the documents), `.idx` (the derived indexes) and its footer. Row r of the Parquet file is row r
+//! everywhere. This module does no IO: callers fetch the requested ranges, verify them against the footer's checksums, and pass
+//! them in.
 //!
 //! Must not know: IO, caches, which rows are deleted. Read `footer.rs` first, then `seal.rs`; the page is
 //! `docs/format/segment.md`.
@@ -40,11 +40,11 @@ pub use vectors::{VectorPage, VectorPages};
 
 pub use crate::types::{AttributeStats, Bound, FooterRef, ObjectRef, Stats};
 
-/// Rows of one batch, where the segment is small enough that no column of a batch can pass 2 GiB.
+/// Rows per batch in a small segment, where no column of a batch can exceed 2 GiB.
 const BATCH_ROWS: usize = 4_096;
-/// Rows of one batch otherwise: with 8 MiB a value, still below 2 GiB.
+/// Rows per batch in a large segment: below 2 GiB even at 8 MiB per value.
 const BATCH_ROWS_LARGE: usize = 128;
-/// A segment of fewer logical bytes is small.
+/// Logical size below which a segment counts as small.
 const SMALL_BYTES: u64 = 1 << 30;
 
 fn batch_rows(logical_bytes: u64) -> usize {

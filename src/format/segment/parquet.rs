@@ -1,4 +1,4 @@
-//! Rows to Parquet columns and back: names that people read outside, numbers inside.
+//! Conversion between rows and Parquet. Columns are named by attribute name in the file and by number in memory.
 //!
 //! Format: `docs/format/segment.md`.
 
@@ -23,28 +23,29 @@ use crate::error::{Error, Result};
 use crate::rows::{self, layout, sparse};
 use crate::types::{AttributeType, NamespaceSchema, VectorElement};
 
-/// Rows of a page: a scattered read decodes this many for each row it wants.
+/// Rows per page; a point read decodes a whole page for each row.
 const PAGE_ROWS: usize = 1_024;
-/// Most rows of a row group.
+/// Maximum rows per row group.
 const GROUP_ROWS_MAX: usize = 128 << 10;
 /// A page of vectors holds about this many bytes.
 const VECTOR_PAGE_BYTES: usize = 256 << 10;
-/// Larger than any page of vectors, so that rows alone end one.
+/// Larger than any vector page, so that only the row limit ends one.
 const VECTOR_PAGE_BYTES_MAX: usize = 16 << 20;
-/// A dictionary past this is given up: a scattered read fetches it whole.
+/// Maximum dictionary size, since a point read fetches the whole dictionary.
 const DICTIONARY_BYTES_MAX: usize = 64 << 10;
-/// A good trade of size against time.
+/// A good trade-off between size and speed.
 const ZSTD_LEVEL: i32 = 3;
 /// The name that the Parquet specification gives to the elements of a list.
 const ELEMENT_FIELD: &str = "element";
-/// The names that it gives to the parts of a map.
+/// The names that the Parquet specification gives to the parts of a map.
 const MAP_NAMES: sparse::MapNames = ["key_value", "key", "value"];
 
 /// Writes chunks of aligned rows as one Parquet file.
 pub(super) fn write(chunks: &[RecordBatch], schema: &NamespaceSchema) -> Result<Vec<u8>> {
     let outside = outside_schema(schema)?;
     let properties = properties(schema)?;
-    // About as large as the rows, or smaller. What is not used is never asked of the system; memory that grows is, again and again.
+    // The file is at most about as large as the rows. Unused capacity is never faulted in, whereas growth reallocates
+    // repeatedly.
     let room = chunks.iter().map(rows::memory_bytes).sum();
     let file = Vec::with_capacity(room);
     let writer =
@@ -63,7 +64,7 @@ fn unwritten(error: ParquetError) -> Error {
     Error::internal("cannot write a segment").with_source(error)
 }
 
-/// The columns as the file names them: attributes by name, the id as `id`, field ids as inside.
+/// The file's schema: attributes by name, the id as `id`, and the same field ids as in memory.
 fn outside_schema(schema: &NamespaceSchema) -> Result<SchemaRef> {
     let inside = layout::arrow_schema(schema);
     let names = layout::attributes_in_order(schema);
@@ -92,7 +93,7 @@ pub(super) fn outside_type(inside: &DataType) -> DataType {
     let element = |item: &FieldRef| Arc::new(item.as_ref().clone().with_name(ELEMENT_FIELD));
     match inside {
         DataType::List(item) => DataType::List(element(item)),
-        // Parquet would take four bytes for each number of 8 bits.
+        // Parquet would store each 8-bit integer in four bytes.
         DataType::FixedSizeList(item, dims) if *item.data_type() == DataType::Int8 => {
             DataType::FixedSizeBinary(*dims)
         }
@@ -135,10 +136,9 @@ fn properties(schema: &NamespaceSchema) -> Result<WriterProperties> {
     Ok(properties.build())
 }
 
-/// The same column under a field whose element has another name. Values are shared, not copied.
+/// Renames a column's element to match `field`, without copying values.
 ///
-/// Vectors come out with a child without nulls, however a reader padded them. Errors: `Corrupted` if the
-/// column is of another type.
+/// The child array of a vector column has no nulls, however the reader padded it. Errors: `Corrupted` on a type mismatch.
 pub(super) fn with_field(column: &ArrayRef, field: &Field) -> Result<ArrayRef> {
     let strange = || {
         Error::corrupted(format!(
@@ -176,7 +176,7 @@ pub(super) fn with_field(column: &ArrayRef, field: &Field) -> Result<ArrayRef> {
     }
 }
 
-/// The bytes of rows of one length, zeros under nulls.
+/// Copies fixed-width rows, zeroing the null ones.
 fn zeroed(bytes: &[u8], nulls: &NullBuffer) -> Buffer {
     let mut bytes = bytes.to_vec();
     let row_bytes = bytes.len() / nulls.len().max(1);
@@ -187,7 +187,7 @@ fn zeroed(bytes: &[u8], nulls: &NullBuffer) -> Buffer {
     Buffer::from(bytes)
 }
 
-/// The numbers of a column of vectors, none of them null, and which rows have no vector.
+/// Splits a vector column into its non-null components and its row validity.
 fn numbers(column: &ArrayRef, item: &FieldRef) -> Option<(ArrayRef, Option<NullBuffer>)> {
     if *item.data_type() == DataType::Int8
         && let Some(binary) = column.as_fixed_size_binary_opt()
@@ -195,7 +195,7 @@ fn numbers(column: &ArrayRef, item: &FieldRef) -> Option<(ArrayRef, Option<NullB
         let nulls = binary.nulls().filter(|nulls| nulls.null_count() > 0);
         let bytes = match nulls {
             None => binary.values().clone(),
-            // Under a null the reader leaves whatever it read last.
+            // The reader leaves stale bytes in null rows.
             Some(nulls) => zeroed(binary.values(), nulls),
         };
         let values = ScalarBuffer::<i8>::from(bytes);

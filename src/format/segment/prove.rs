@@ -1,4 +1,4 @@
-//! New segments read back and compared with their rows.
+//! Read-back verification of new segments against their rows.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -13,14 +13,14 @@ use crate::error::{Error, Result};
 use crate::index::{self, Indexed, Pages};
 use crate::types::{AttrId, DistanceMetric, FooterRef, NamespaceSchema};
 
-/// The name that errors of a seal give to its files: they have no key yet.
+/// Placeholder key in errors about files that are still being sealed.
 pub(super) const UNNAMED: &str = "segment being sealed";
 
-/// Sums that a text index must come to when it is read back, row by row.
+/// Expected per-row checksums of a text index.
 pub(super) type TextSums = Vec<u64>;
 
-/// Reads the documents back and compares them with the rows: of vectors the first few, for a seal compares the bytes of
-/// all.
+/// Reads the documents back and compares them with the rows. Decodes only the first few vectors, because sealing compares the
+/// raw bytes of all of them.
 pub(super) fn prove_documents(
     file: &Bytes,
     head: Head,
@@ -41,7 +41,7 @@ pub(super) fn prove_documents(
     prove_columns(&documents, file, chunks, &vectors, Some(&first))
 }
 
-/// Reads some columns back, of the first rows or of all, and compares them with the rows.
+/// Reads columns back, for the `first` rows or all, and compares them with the input.
 fn prove_columns(
     documents: &Footer,
     file: &Bytes,
@@ -75,7 +75,7 @@ fn prove_columns(
     }
 }
 
-/// The columns of a chunk that were read back.
+/// Projects a chunk onto the columns that were read back.
 fn columns_of(chunk: Option<&RecordBatch>, read: &RecordBatch) -> Result<RecordBatch> {
     let chunk = chunk.ok_or_else(|| unproved("rows"))?;
     let (schema, read) = (chunk.schema(), read.schema());
@@ -89,7 +89,7 @@ fn columns_of(chunk: Option<&RecordBatch>, read: &RecordBatch) -> Result<RecordB
     columns.map_err(|error| unproved("columns").with_source(error))
 }
 
-/// Reads all that was derived from the documents back, and compares it with the rows.
+/// Reads the index file back and verifies it against the rows.
 pub(super) fn prove(
     index: &Bytes,
     chunks: &[RecordBatch],
@@ -115,7 +115,7 @@ pub(super) fn prove(
     Ok(())
 }
 
-/// Opens the clusters of a vector attribute, if it has any: every row with a vector must be in one, once.
+/// Verifies that every row with a vector is in exactly one cluster, if the attribute has an index.
 fn prove_clusters(
     footer: &Footer,
     index: &Bytes,
@@ -141,7 +141,7 @@ fn prove_clusters(
         );
     }
     slots.sort_unstable();
-    // As many slots as vectors, none twice: all are there.
+    // There are as many slots as vectors, so without duplicates none is missing.
     let has_vector = |row: &u32| pages.value_of(*row).is_some();
     let are_once = slots.is_sorted_by(|a, b| a < b);
     match are_once && slots.iter().all(has_vector) {

@@ -1,4 +1,4 @@
-//! A new index file for a segment that lives already: the documents stay, all that is derived from them is made again.
+//! Rebuilds the index file of an existing segment from its unchanged documents.
 
 use std::collections::BTreeMap;
 
@@ -19,14 +19,14 @@ use crate::types::{
     TextIndexes,
 };
 
-/// A new index file, and what the log says about it.
+/// A rebuilt index file and the metadata for its log entry.
 #[derive(Debug, Clone)]
 pub struct Reindexed {
-    /// The file; the footer is its end.
+    /// The index file, ending in the footer.
     pub index: Bytes,
-    /// Where the footer lies.
+    /// The location of the footer.
     pub footer: FooterRef,
-    /// What the segment holds at a glance, attributes that are filterable now included.
+    /// Summary statistics, including newly filterable attributes.
     pub stats: Stats,
     /// Attributes with values and without an index, ascending.
     pub unindexed: Vec<AttrId>,
@@ -34,13 +34,12 @@ pub struct Reindexed {
     pub texts: TextIndexes,
 }
 
-/// Makes a new index file of a segment, with the indexes that `schema` wants now, from its documents alone: no other
-/// index file of it need be readable.
+/// Builds a new index file with the indexes that `schema` requires. Uses only the documents, so no earlier index file needs to
+/// be readable.
 ///
-/// The documents are proved by their hash, read whole, and the new file is made from them as a seal makes one, and
-/// read back as a seal reads it back; clusters of vectors are those of `shared` where they suit. Takes about three times
-/// the rows' memory. Errors: `Corrupted` naming the documents where they are not what `segment` says; `Internal` where the
-/// new file does not read back.
+/// Verifies the documents' hash, decodes them in full, then builds and verifies the index as sealing does, reusing suitable
+/// centroids from `shared`. Takes about three times the rows' memory. Errors: `Corrupted` naming the documents if they do not
+/// match `segment`; `Internal` if the new file fails verification.
 pub fn reindex(
     segment: &Segment,
     file: &Bytes,
@@ -89,7 +88,7 @@ pub fn reindex(
     })
 }
 
-/// Proves that bytes are the object that a reference names. Errors: `Corrupted` naming it.
+/// Verifies an object's length and hash against its reference. Errors: `Corrupted` naming the object.
 pub fn prove_whole(object: &ObjectRef, bytes: &[u8]) -> Result<()> {
     let key = &object.path;
     if bytes.len() as u64 != object.bytes {
@@ -103,8 +102,7 @@ pub fn prove_whole(object: &ObjectRef, bytes: &[u8]) -> Result<()> {
     Ok(())
 }
 
-/// The schema of a segment's own columns; filters may name what they may name now, and nothing that was dropped
-/// meanwhile.
+/// The schema of a segment's columns, with the current index settings. Dropped attributes are not filterable.
 fn schema_of(
     id_kind: IdKind,
     kinds: &BTreeMap<AttrId, AttributeType>,

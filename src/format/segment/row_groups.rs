@@ -11,7 +11,7 @@ use parquet::data_type::FloatType;
 use parquet::errors::{ParquetError, Result};
 use parquet::file::writer::SerializedColumnWriter;
 
-/// Vectors that are handed to the column writer at once.
+/// Vectors per call to the column writer.
 const ROWS_AT_ONCE: usize = 256;
 
 /// Writes batches of the writer's schema in row groups of `group_rows` rows, and returns the file.
@@ -59,7 +59,7 @@ pub(super) fn write(
     file.into_inner()
 }
 
-/// Cuts batches into groups of `most` rows, without a copy.
+/// Slices batches into groups of `most` rows, without copying.
 fn groups(batches: &[RecordBatch], most: usize) -> Vec<Vec<RecordBatch>> {
     let (mut groups, mut group, mut room) = (Vec::new(), Vec::new(), most);
     for batch in batches {

@@ -1,4 +1,4 @@
-//! Rows to the two files of a segment; what was written is read back before it is handed out.
+//! Sealing: encodes rows as the two files of a segment and verifies both by reading them back.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -27,37 +27,36 @@ use crate::types::{
 /// The indexes of vector attributes.
 type Codes = BTreeMap<AttrId, clusters::Sections>;
 
-/// Bytes that are read along with the footer at least, if there are as many: over a network they take about as long as one
-/// more request.
+/// Minimum bytes prefetched with the footer, file size permitting. Transferring them takes about as long as one more request.
 const LEAD_BYTES_MIN: usize = 1 << 20;
 
-/// Most bytes of words and attributes that are read along; a query may be of vectors alone.
+/// Maximum bytes of term dictionaries and attribute indexes prefetched with the footer; a vector query may not need them.
 const LEAD_BYTES_MAX: usize = 4 << 20;
 
-/// The two files of a new segment, and what the log says about them.
+/// The two files of a new segment and the metadata for its log entry.
 #[derive(Debug, Clone)]
 pub struct SealedSegment {
     /// The documents.
     pub parquet: Bytes,
-    /// What is derived from them; the footer is its end.
+    /// The index file, ending in the footer.
     pub index: Bytes,
     /// XXH3-128 of `parquet` and of `index`.
     pub hashes: [u128; 2],
-    /// Where the footer lies in the index file.
+    /// The location of the footer in the index file.
     pub footer: FooterRef,
-    /// Rows.
+    /// The row count.
     pub rows: u64,
     /// The bytes of all values, as `rows::logical_bytes` counts them.
     pub logical_bytes: u64,
-    /// What it holds at a glance.
+    /// Summary statistics.
     pub stats: Stats,
-    /// Attributes with values and without an index, ascending: filters could not name them.
+    /// Attributes that have values but no index because they were not filterable, ascending.
     pub unindexed: Vec<AttrId>,
     /// Text indexes.
     pub texts: TextIndexes,
 }
 
-/// Names a file's bytes.
+/// Builds a reference to a file: path, length and hash.
 pub fn object_ref(path: String, bytes: &[u8]) -> ObjectRef {
     ObjectRef {
         path,
@@ -68,15 +67,14 @@ pub fn object_ref(path: String, bytes: &[u8]) -> ObjectRef {
 
 /// Seals rows into a segment: at least one row, ids unique, in any order.
 ///
-/// What was written is decoded again and compared with the rows, vectors byte for byte at the ranges that
-/// the footer gives. Takes about three times the rows' memory.
-/// Errors: `Internal` if ids repeat, there are no rows or too many, or the files do not read back;
-/// `Corrupted` if a batch does not fit the schema.
+/// The output is decoded and compared with the rows, vectors byte for byte at the ranges in the footer. Takes about three times
+/// the rows' memory. Errors: `Internal` for duplicate ids, no rows, too many rows or failed verification; `Corrupted` if a
+/// batch does not match the schema.
 pub fn seal(batches: &[RecordBatch], schema: &NamespaceSchema) -> Result<SealedSegment> {
     seal_beside(batches, schema, &SharedClusters::default())
 }
 
-/// Seals rows as [`seal`] does into a segment beside others, whose clusters of vectors it shares where they suit.
+/// Like [`seal`], but reuses suitable centroids from other segments.
 pub fn seal_beside(
     batches: &[RecordBatch],
     schema: &NamespaceSchema,
@@ -110,7 +108,7 @@ impl SegmentDraft {
         Ok(Self { chunks, codes })
     }
 
-    /// Seals the rows as written at `seq`, which is stored where `schema` has a column for it. Errors: as [`seal`].
+    /// Seals the rows as written at `seq`, which is stored if `schema` has a column for it. Errors: as [`seal`].
     pub fn seal(self, schema: &NamespaceSchema, seq: WalSeq) -> Result<SealedSegment> {
         let stamp = |chunk: &RecordBatch| {
             rows::align(
@@ -157,7 +155,7 @@ fn write_documents(chunks: &[RecordBatch], schema: &NamespaceSchema) -> Result<(
     Ok((file, head))
 }
 
-/// All that follows from the documents of a segment.
+/// The index file and metadata derived from a segment's documents.
 #[derive(Debug)]
 pub(super) struct Derived {
     pub(super) index: Bytes,
@@ -169,7 +167,7 @@ pub(super) struct Derived {
     pub(super) texts: TextIndexes,
 }
 
-/// Makes the index file of a Parquet file and the rows that are in it, and reads it back.
+/// Builds and verifies the index file for a Parquet file and its rows.
 pub(super) fn derive(
     file: &Bytes,
     head: Head,
@@ -208,7 +206,7 @@ pub(super) fn derive(
             }
         }
     }
-    // Where what searches begin with begins: words, attributes, and the clusters of vectors.
+    // The start of the sections that searches read first: terms, attribute indexes and vector clusters.
     let mut words = index.len();
     let mut cut = BTreeMap::new();
     for (attr, text) in schema.texts() {
@@ -252,7 +250,7 @@ pub(super) fn derive(
     })
 }
 
-/// Tells of the documents in a Parquet file, and of no index.
+/// Builds the footer head for a Parquet file, without any index sections.
 pub(super) fn head_of(
     file: &Bytes,
     chunks: &[RecordBatch],
@@ -284,7 +282,7 @@ fn has_values(head: &Head, attr: AttrId) -> bool {
     column.is_some_and(|column| column.nulls < head.rows)
 }
 
-/// Whether there are indexes of attributes of a type; lists that were only ever empty have no type yet.
+/// Whether a type supports a filter index. Lists that have always been empty have no type yet.
 fn can_be_named(kind: AttributeType) -> bool {
     match kind {
         AttributeType::Scalar(_) | AttributeType::Array(_) => true,
@@ -311,7 +309,7 @@ fn column_heads(chunks: &[RecordBatch], schema: &NamespaceSchema) -> BTreeMap<At
         .collect()
 }
 
-/// Finds a vector column's values in the written file, checks each and adds what the footer keeps of them.
+/// Locates and verifies a vector column's values in the written file, and adds their page directory and checksums.
 fn add_vectors(
     draft: &mut FooterDraft,
     index: &mut Vec<u8>,
@@ -372,8 +370,8 @@ fn add_vectors(
     Ok(())
 }
 
-/// Adds what every search of vectors reads first, beside the footer, and says how much to read along with that: from the first of
-/// `starts` on from which it is not too much.
+/// Appends the cluster sections, which every vector search reads first, next to the footer. Returns the bytes to prefetch with
+/// the footer, from the first of `starts` that is within the limit.
 fn add_lead(
     draft: &mut FooterDraft,
     index: &mut Vec<u8>,
@@ -389,7 +387,7 @@ fn add_lead(
     index.len() - first / SUM_BLOCK_BYTES * SUM_BLOCK_BYTES
 }
 
-/// Adds the codes of a vector attribute, and gives the section of their clusters, which is to follow.
+/// Appends the codes of a vector attribute and returns its cluster section, to be appended later.
 fn add_codes(
     draft: &mut FooterDraft,
     index: &mut Vec<u8>,
@@ -407,7 +405,7 @@ fn add_codes(
     clusters
 }
 
-/// Adds the index of an attribute that filters may name, or that has sparse vectors.
+/// Appends the index of a filterable or sparse vector attribute.
 fn add_attribute(
     draft: &mut FooterDraft,
     index: &mut Vec<u8>,
@@ -437,7 +435,7 @@ fn add_attribute(
     Ok(())
 }
 
-/// Adds the text index of an attribute, and tells where what follows its lists begins.
+/// Appends the text index of an attribute; returns the end offset of its posting lists, and its checksums.
 fn add_text(
     draft: &mut FooterDraft,
     index: &mut Vec<u8>,

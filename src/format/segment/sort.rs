@@ -1,4 +1,4 @@
-//! Rows in the order of their ids, in chunks small enough to be handled as one batch.
+//! Sorts rows by id into batch-sized chunks.
 
 use arrow::array::RecordBatch;
 use arrow::compute;
@@ -7,11 +7,11 @@ use crate::error::{Error, Result};
 use crate::rows;
 use crate::types::{DocId, NamespaceSchema};
 
-/// Rows that batches have on average for them to stay as they are where their rows are in order, as those of a load often are:
-/// many small ones take longer to work on than to copy.
+/// Minimum average batch size for passing sorted input through, as is common in bulk loads. Smaller batches cost more to
+/// process than to copy.
 const ROWS_WHOLE: usize = 1_024;
 
-/// Aligns batches to the schema and sorts their rows by id. Those of large batches that are in order already are not copied.
+/// Aligns batches to the schema and sorts their rows by id. Large, already sorted batches are not copied.
 ///
 /// Errors: `Internal` if an id occurs twice, and like `rows::align`.
 pub(super) fn sorted(
@@ -58,7 +58,7 @@ pub(super) fn sorted(
         .collect()
 }
 
-/// Cuts a batch into parts of `most` rows, without a copy.
+/// Slices a batch into parts of `most` rows, without copying.
 fn parts(batch: &RecordBatch, most: usize) -> impl Iterator<Item = RecordBatch> {
     let starts = (0..batch.num_rows()).step_by(most);
     starts.map(move |start| batch.slice(start, most.min(batch.num_rows() - start)))

@@ -1,4 +1,4 @@
-//! What a segment holds at a glance: the ends of ranges, cut so that they stay short, and values where they are few.
+//! Segment statistics: truncated min/max bounds, and the distinct values of low-cardinality attributes.
 
 use std::cmp::Ordering;
 
@@ -36,7 +36,7 @@ pub(super) fn of(chunks: &[RecordBatch], schema: &NamespaceSchema) -> Option<Sta
     })
 }
 
-/// Lists values of the first attributes only, where all together have too many.
+/// Drops the value lists that exceed the segment's budget, favouring earlier attributes.
 fn forget_excess(attributes: &mut [AttributeStats]) {
     let mut n_values = 0;
     for attribute in attributes {
@@ -70,12 +70,12 @@ fn of_attribute<'a>(attr: AttrId, columns: impl Iterator<Item = &'a dyn Array>) 
     }
 }
 
-/// Values of one attribute, of which there is at least one.
+/// A summary of an attribute with at least one value.
 #[derive(Debug)]
 struct Seen {
     min: Bound,
     max: Bound,
-    /// All of them, ascending, as long as they are few.
+    /// The sorted distinct values, unless there are too many.
     values: Option<Vec<Bound>>,
 }
 
@@ -111,7 +111,7 @@ fn is_short(value: &Bound) -> bool {
     }
 }
 
-/// What a column holds; `None` if it has no value.
+/// Summarises a column; `None` if it has no value.
 fn seen_in(column: ScalarColumn<'_>) -> Option<Seen> {
     match column {
         ScalarColumn::String(array) => seen(array.iter().flatten(), |text| {
@@ -167,8 +167,8 @@ fn cut_below(bound: Bound) -> Bound {
     }
 }
 
-/// An upper bound of at most `STATS_TEXT_BYTES_MAX` bytes: a prefix with its last character raised.
-/// `None` if no character of it can be.
+/// An upper bound of at most `STATS_TEXT_BYTES_MAX` bytes: a prefix with its last character incremented. `None` if no character
+/// can be incremented.
 fn cut_above(bound: Bound) -> Option<Bound> {
     let Bound::String(text) = bound else {
         return Some(bound);
@@ -176,7 +176,7 @@ fn cut_above(bound: Bound) -> Option<Bound> {
     if text.len() <= limits::STATS_TEXT_BYTES_MAX {
         return Some(Bound::String(text));
     }
-    // The raised character may take three bytes more than the one it replaces.
+    // The incremented character may be up to three bytes longer.
     let end = text.floor_char_boundary(limits::STATS_TEXT_BYTES_MAX - 3);
     let mut kept = text.get(..end)?.to_owned();
     while let Some(last) = kept.pop() {
@@ -188,7 +188,7 @@ fn cut_above(bound: Bound) -> Option<Bound> {
     None
 }
 
-/// The next character: bytes of UTF-8 are in the order of characters.
+/// The next character. UTF-8 byte order matches code point order.
 fn raise(character: char) -> Option<char> {
     match character {
         '\u{d7ff}' => Some('\u{e000}'),
@@ -252,7 +252,7 @@ mod tests {
         let (few, many) = (limits::STATS_VALUES_MAX, limits::STATS_VALUES_MAX + 1);
         let upto = |n: usize| -> Vec<Option<i64>> { (0..n as i64).map(Some).collect() };
         let listed = |n: i64| Some((0..n).map(Bound::Int).collect());
-        // Each once, ascending, over several chunks; nulls are no values.
+        // Distinct and sorted across chunks; nulls are ignored.
         let chunks = [
             ints(vec![Some(2), None, Some(0)]),
             ints(vec![Some(1), Some(2)]),
@@ -265,7 +265,7 @@ mod tests {
         let last = ints(vec![Some(few as i64)]);
         assert_eq!(values_of(&[ints(upto(few)), last]), None);
         let zeros: ArrayRef = Arc::new(Float64Array::from(vec![0.0, -0.0, 1.5]));
-        // A zero has no sign.
+        // Negative zero is normalised.
         let bits = [0.0_f64, 1.5].map(|value| Bound::Float(value.to_bits()));
         assert_eq!(values_of(&[zeros]), Some(bits.to_vec()));
         let short = "x".repeat(limits::STATS_VALUE_BYTES_MAX);
@@ -294,7 +294,7 @@ mod tests {
             .map(|one| one.values.as_ref().map(Vec::len))
             .collect();
         let mut expected = sizes.map(Some);
-        // 127 are listed before it; the next one fits again.
+        // Attribute 8 exceeds the budget after 127 values; attribute 9 still fits.
         (expected[8], expected[10]) = (None, None);
         assert_eq!(kept, expected);
     }

@@ -1,11 +1,11 @@
-//! The checksum of each 64 KiB of a file, so that any part of it can be proved alone.
+//! Checksums of each 64 KiB block of a file, so that any part can be verified independently.
 
 use std::sync::Arc;
 
 use crate::error::Result;
 use crate::format::frame::{Cursor, corrupt};
 
-/// Bytes of a checked block; the last of a file is shorter.
+/// Size of a checksummed block; a file's last block may be shorter.
 pub const SUM_BLOCK_BYTES: usize = 64 << 10;
 
 /// The CRC-32C of each block of a file.
@@ -16,7 +16,7 @@ pub struct BlockSums {
 }
 
 impl BlockSums {
-    /// Sums a whole file.
+    /// Computes the checksums of a whole file.
     pub fn of(file: &[u8]) -> Self {
         Self {
             bytes: file.len() as u64,
@@ -29,7 +29,7 @@ impl BlockSums {
         self.bytes
     }
 
-    /// One number a block.
+    /// The checksum of each block.
     pub fn sums(&self) -> &Arc<[u32]> {
         &self.sums
     }

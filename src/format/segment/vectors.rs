@@ -1,6 +1,6 @@
-//! Where the vectors of a column lie: pages whose last bytes are the values, row after row.
+//! The page directory of a vector column. Each page ends with its raw values, in row order.
 //!
-//! A row without a vector takes no bytes, so a row is found by how many before it have one.
+//! Null vectors take no space, so a row is located by its rank among the non-null rows.
 //! Format: `docs/format/segment.md`.
 
 use std::ops::Range;
@@ -21,14 +21,14 @@ pub(super) struct Page {
     pub(super) values_at: u64,
 }
 
-/// One page of vectors.
+/// A page of vectors.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VectorPage {
-    /// Its rows.
+    /// The row range.
     pub rows: Range<u32>,
-    /// Its vectors, by number: those of rows without a vector are left out.
+    /// The range of vector numbers, which skip rows without a vector.
     pub values: Range<u32>,
-    /// Its values in the Parquet file: `values.len() * dims` numbers of the column's width, little-endian.
+    /// The byte range in the Parquet file: `values.len() * dims` little-endian components of the column's element type.
     pub bytes: Range<u64>,
 }
 
@@ -41,7 +41,7 @@ pub struct VectorPages {
     rows: u32,
     values: u32,
     pages: Vec<Page>,
-    /// One bit a row, set where there is a vector; `None` where all rows have one.
+    /// Validity bitmap; `None` if every row has a vector.
     present: Option<Vec<u64>>,
     /// The section of the index file with a CRC-32C for each vector.
     checks: Range<u64>,
@@ -79,7 +79,7 @@ impl VectorPages {
         self.dims
     }
 
-    /// The width of its numbers.
+    /// The element type.
     pub fn element(&self) -> VectorElement {
         self.element
     }
@@ -94,7 +94,7 @@ impl VectorPages {
         u64::from(self.dims) * self.element.bytes() as u64
     }
 
-    /// Gives the number of a row's vector; `None` if the row has none, or there is no such row.
+    /// Returns the number of a row's vector; `None` if the row has none, or there is no such row.
     pub fn value_of(&self, row: u32) -> Option<u32> {
         let (page, _) = self.page_of(row)?;
         let Some(words) = &self.present else {
@@ -104,7 +104,7 @@ impl VectorPages {
         present.then(|| page.first_value + ones(words, page.first_row, row))
     }
 
-    /// Gives the bytes of a row's vector in the Parquet file; `None` like `value_of`.
+    /// Returns the byte range of a row's vector in the Parquet file; `None` as for `value_of`.
     pub fn range_of(&self, row: u32) -> Option<Range<u64>> {
         let value = self.value_of(row)?;
         let (page, _) = self.page_of(row)?;
@@ -113,8 +113,8 @@ impl VectorPages {
         Some(start..start + self.vector_bytes())
     }
 
-    /// Gives the bytes of these rows' vectors in the Parquet file, in the order of the rows, those that
-    /// follow one another joined. Rows without a vector add nothing.
+    /// Returns the byte ranges of these rows' vectors in the Parquet file, in order, coalescing adjacent ones. Skips rows
+    /// without a vector.
     pub fn ranges(&self, rows: &[u32]) -> Vec<Range<u64>> {
         let mut ranges: Vec<Range<u64>> = Vec::new();
         for range in rows.iter().filter_map(|row| self.range_of(*row)) {
@@ -126,18 +126,18 @@ impl VectorPages {
         ranges
     }
 
-    /// Lists the pages in the order of rows.
+    /// Lists the pages in row order.
     pub fn pages(&self) -> impl Iterator<Item = VectorPage> {
         (0..self.pages.len()).filter_map(|at| self.page(at))
     }
 
-    /// Gives where the checksums of these vectors (by number) lie in the index file, four bytes each.
+    /// Returns the index file range of the 4-byte checksums for a range of vector numbers.
     pub fn check_range(&self, values: Range<u32>) -> Range<u64> {
         let at = |value: u32| self.checks.start + u64::from(value) * CHECK_BYTES;
         at(values.start)..at(values.end)
     }
 
-    /// Checks a vector's bytes against its checksum's bytes. Errors: `Corrupted` naming `key` and row.
+    /// Verifies a vector against its checksum. Errors: `Corrupted` naming `key` and row.
     pub fn verify(&self, key: &str, row: u32, vector: &[u8], check: &[u8]) -> Result<()> {
         let found = crc32c::crc32c(vector);
         if found.to_le_bytes() == check && vector.len() as u64 == self.vector_bytes() {
@@ -306,7 +306,7 @@ fn mask_below(end: u32) -> u64 {
     }
 }
 
-/// Counts the bits set from row `from` to before row `to`.
+/// Counts the set bits in `from..to`.
 fn ones(words: &[u64], from: u32, to: u32) -> u32 {
     if from >= to {
         return 0;

@@ -16,10 +16,10 @@ use crate::rows::vectors::VectorBuilder;
 use crate::rows::{VectorColumn, layout};
 use crate::types::{AttrId, VectorElement, limits};
 
-/// Vectors go raw, so that they can be used without decompression; the rest goes as one Arrow stream.
+/// Encodes vectors raw, so that they need no decompression, and the other columns as one Arrow stream.
 pub(super) fn push_rows(out: &mut Vec<u8>, rows: &RecordBatch) -> Result<()> {
     let schema = rows.schema();
-    // A vector column with gaps keeps them in the Arrow stream; it is rare and short-lived.
+    // A vector column with nulls stays in the Arrow stream; this is rare and short-lived.
     let is_raw = |column: &ArrayRef| {
         matches!(column.data_type(), DataType::FixedSizeList(..)) && column.null_count() == 0
     };
@@ -46,7 +46,7 @@ pub(super) fn push_rows(out: &mut Vec<u8>, rows: &RecordBatch) -> Result<()> {
     Ok(())
 }
 
-/// Adds a column of vectors: its attribute, the width and the bytes of its numbers.
+/// Adds a vector column from its attribute, element type and raw bytes.
 pub(super) fn add_vectors(
     key: &str,
     rows: RecordBatch,
@@ -68,7 +68,7 @@ pub(super) fn add_vectors(
     insert_column(key, rows, attr, column)
 }
 
-/// Puts a column where its attribute number says: after `id`, in ascending order.
+/// Inserts a column after `id`, in attribute number order.
 fn insert_column(key: &str, rows: RecordBatch, attr: u32, column: ArrayRef) -> Result<RecordBatch> {
     let schema = rows.schema();
     let position = schema
@@ -95,8 +95,8 @@ fn ipc_bytes(batch: &RecordBatch) -> Result<Vec<u8>> {
     writer.into_inner().map_err(not_encodable)
 }
 
-/// Arrow's reader checks what it reads, but meets some malformed streams with a panic. The body's hash keeps
-/// damage away from it; what is left is a stream made wrong on purpose, which must not take the task down.
+/// Decodes an Arrow stream, catching the reader's panics on malformed input. The body hash rules out accidental corruption, but
+/// a crafted stream must not take the task down.
 pub(super) fn read_ipc(key: &str, bytes: &[u8]) -> Result<RecordBatch> {
     catch_unwind(|| read_ipc_stream(key, bytes)).unwrap_or_else(|_| {
         Err(corrupt(

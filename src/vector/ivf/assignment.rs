@@ -1,4 +1,4 @@
-//! The clusters that rows of joined indexes were assigned to: all that takes long to find of them.
+//! The cluster assignment of a joined index: the only part that is expensive to compute.
 
 use super::joint::Joint;
 use super::recluster::cluster_rows;
@@ -8,16 +8,16 @@ use super::recluster::cluster_rows;
 pub struct Assignment {
     /// Centroids, `[clusters, padded_dims]`: rotated, but not centred.
     pub centroids: Vec<f32>,
-    /// The cluster of each row, by its number; [`Self::NONE`] where it has none, or none is known.
+    /// The cluster of each row, by row number; [`Self::NONE`] if absent or unknown.
     pub clusters: Vec<u32>,
 }
 
 impl Assignment {
-    /// Stands for no cluster.
+    /// Sentinel for an unassigned row.
     pub const NONE: u32 = u32::MAX;
 
-    /// Whether its clusters still suit `rows` rows, of which it knows `known`: new clusters are trained once there are twice as many
-    /// rows, or most are new.
+    /// Whether the clusters still suit `rows` rows, `known` of them assigned. Clusters are retrained once the row count has
+    /// doubled or most rows are new.
     pub fn suits(&self, known: usize, rows: usize, padded_dims: usize) -> bool {
         let clusters = self.centroids.len() / padded_dims.max(1);
         let rows_a_cluster = 2 * cluster_rows(rows);
@@ -26,7 +26,7 @@ impl Assignment {
 }
 
 impl Joint {
-    /// The clusters that its rows are in.
+    /// Returns the current cluster assignment.
     pub fn assignment(&self) -> Assignment {
         let clusters = self.clusters();
         let rows = self.starts().last().map_or(0, |end| *end as usize);
@@ -43,7 +43,7 @@ impl Joint {
                 let slot = assignment
                     .clusters
                     .get_mut(u32::from_le_bytes(*row) as usize);
-                // An index has fewer clusters than a u32 counts.
+                // The cluster count fits in a u32.
                 slot.into_iter().for_each(|slot| *slot = cluster as u32);
             }
         }

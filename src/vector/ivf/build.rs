@@ -1,8 +1,7 @@
-//! From rows to the parts of an index.
+//! Index construction.
 //!
-//! Rows are read twice, in any order, and never held all at once: some train a [`Tree`], then all are assigned to
-//! clusters, then those of each cluster are encoded together. Each step works on ranges, which may run on
-//! several threads: whoever calls [`build`] says how.
+//! Rows are read twice, in any order, and never held all at once: a sample trains a [`Tree`], all rows are assigned to
+//! clusters, then each cluster is encoded. Each step works on ranges, which the caller of [`build`] may run in parallel.
 
 use std::ops::Range;
 
@@ -16,39 +15,38 @@ use super::tree::Tree;
 use crate::types::DistanceMetric;
 use crate::vector::rabitq::{RowCodeBits, Space};
 
-/// Rows a cluster is to have.
+/// Target rows per cluster.
 pub(super) const CLUSTER_ROWS: usize = 256;
-/// Most clusters: training compares all centroids with each other.
+/// Maximum cluster count; training is quadratic in it.
 const CLUSTERS_MAX: usize = 16_384;
-/// Rows of the sample for each cluster.
+/// Sampled rows per cluster.
 const SAMPLE_ROWS: usize = 32;
-/// Bytes of the sample at most.
+/// Maximum sample size in bytes.
 const SAMPLE_BYTES_MAX: usize = 256 << 20;
 
-/// Times as many rows as another index has that one may have which takes over its centroids: searches look at too many rows of
-/// large clusters.
+/// Maximum size of an index relative to the one whose centroids it reuses. Large clusters make searches scan too many rows.
 const TIMES_MAX: u64 = 2;
 
-/// Whether an index of so many rows may take over the centroids of one with `others` rows, which is about as large: codes of
-/// clusters with few rows take more space.
+/// Whether an index of `rows` rows is close enough in size to one of `others` rows to reuse its centroids. Underfilled clusters
+/// waste space.
 pub fn is_alike(rows: u64, others: u64) -> bool {
     const SHARE_MIN: u64 = 3;
     (others / SHARE_MIN..=TIMES_MAX * others).contains(&rows)
 }
 
-/// Whether an index of so many rows is to take over the centroids of another.
+/// Whether an index of `rows` rows should reuse the centroids of `clusters`.
 pub fn is_shared(rows: u32, clusters: &Clusters) -> bool {
     let most = TIMES_MAX * CLUSTER_ROWS as u64 * clusters.len() as u64;
     is_alike(rows.into(), clusters.rows() as u64) && u64::from(rows) <= most
 }
 
-/// Work on parts of a range: on threads, which this module does not know, or one part after the other.
+/// An executor that splits a range and processes the parts, serially or in parallel.
 pub trait Parts {
-    /// Works on parts that make up `0..end`; gives what came of them in their order.
+    /// Runs `work` on parts that cover `0..end` and returns the results in order.
     fn run<T: Send>(&self, end: usize, work: impl Fn(Range<usize>) -> T + Sync) -> Vec<T>;
 }
 
-/// A whole range as one part.
+/// Processes the whole range as one part.
 pub(super) struct Serial;
 
 impl Parts for Serial {
@@ -57,11 +55,10 @@ impl Parts for Serial {
     }
 }
 
-/// Makes the index of `rows` rows, step by step in `parts`; `read` writes the `dims` components of a row. It takes over the centroids of
-/// `shared`, an index of the same space, so that both are searched as one.
+/// Builds an index of `rows` rows, running each step on `parts`; `read` writes the `dims` components of a row. Reuses the
+/// centroids of `shared`, an index in the same space, so that both can be searched as one.
 ///
-/// Beside the result it holds an eighth of the rows as `f32`, 256 MiB of them at most, then 64 MiB of rows at a time,
-/// and 8 bytes a row.
+/// Working memory: an eighth of the rows as `f32` (at most 256 MiB), then 64 MiB of rows at a time, plus 8 bytes per row.
 pub fn build(
     space: &Space,
     bits: RowCodeBits,
@@ -92,7 +89,7 @@ pub fn build(
     index
 }
 
-/// Makes the space for rows like these: centred on the mean of a sample of them, outliers left out.
+/// Creates a space centred on the mean of a sample of the rows, excluding outliers.
 pub fn space(
     metric: DistanceMetric,
     dims: usize,
@@ -101,7 +98,7 @@ pub fn space(
     read: impl Fn(u32, &mut [f32]),
 ) -> Space {
     const ROWS: usize = 4_096;
-    // Codes of short vectors suffer from a mean among long ones, and not the other way round.
+    // A mean dominated by long vectors degrades the codes of short ones, but not vice versa.
     const ORDINARY_SHARE: f64 = 0.02;
     let mut row = vec![0.0; dims];
     let sample = Chance::new(seed).spread(ROWS, rows as usize);
@@ -146,7 +143,7 @@ fn length(vector: &[f32]) -> f64 {
     squares.sum::<f64>().sqrt()
 }
 
-/// Finds the clusters of `rows` rows from a sample of them, one where rows are few; or takes over those of another index.
+/// Trains centroids on a sample of the rows (a single one for few rows), or reuses those of `shared`.
 pub fn train(
     space: &Space,
     rows: u32,
@@ -163,18 +160,18 @@ pub fn train(
     }
 }
 
-/// Number of clusters of an index of so many rows.
+/// Cluster count for an index of `rows` rows.
 fn clusters(rows: usize) -> usize {
     (rows / CLUSTER_ROWS).clamp(1, CLUSTERS_MAX)
 }
 
-/// The rows that train clusters.
+/// Draws the training sample.
 pub(super) fn sample(rows: usize, dims: usize, seed: u64) -> Vec<u32> {
     let most = SAMPLE_BYTES_MAX / (4 * dims);
     Chance::new(seed).spread((clusters(rows) * SAMPLE_ROWS).min(most), rows)
 }
 
-/// Finds clusters in a sample, `[n, dims]`: outliers get none.
+/// Trains centroids on a sample, `[n, dims]`, excluding outliers.
 pub(super) fn train_on(mut sample: Vec<f32>, dims: usize, clusters: usize, seed: u64) -> Tree {
     let longest = longest(&sample, dims);
     let squares: Vec<f32> = outliers::squared_lengths(&sample, dims).collect();
@@ -186,15 +183,15 @@ pub(super) fn train_on(mut sample: Vec<f32>, dims: usize, clusters: usize, seed:
     Tree::train(&sample, dims, clusters, seed).up_to(longest)
 }
 
-/// The squared length beyond which rows are outliers, by a sample of them.
+/// Estimates the outlier threshold, a squared norm, from a sample.
 fn longest(sample: &[f32], dims: usize) -> f32 {
-    // Where more rows than this are long, they are to have centroids.
+    // If long rows reach below this quantile, they are common enough to get centroids.
     const ORDINARY_SHARE: f64 = 0.9;
     let squares = outliers::squared_lengths(sample, dims);
     outliers::limit(squares.collect(), ORDINARY_SHARE)
 }
 
-/// Adds the cluster of each row of a range to `out`; outliers get the number after the last one.
+/// Appends the cluster of each row in a range to `out`; outliers get the last cluster number plus one.
 pub fn assign(
     space: &Space,
     tree: &Tree,
@@ -212,7 +209,7 @@ pub fn assign(
     }
 }
 
-/// Overwrites `out` with rows as the space places them.
+/// Overwrites `out` with the placed vectors of `rows`.
 pub(super) fn place(
     space: &Space,
     rows: &[u32],

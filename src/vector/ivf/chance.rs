@@ -1,6 +1,6 @@
-//! Reproducible choices (splitmix64).
+//! Deterministic sampling and shuffling.
 
-/// A stream of numbers that follows from its seed.
+/// A seeded splitmix64 generator.
 #[derive(Debug)]
 pub(super) struct Chance(u64);
 
@@ -9,7 +9,7 @@ impl Chance {
         Self(seed)
     }
 
-    /// A number below `end`, which is above 0: even up to a share of `end / 2^32`.
+    /// Draws a number below `end`, which must be positive. The bias is at most `end / 2^32`.
     pub(super) fn below(&mut self, end: usize) -> usize {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -18,9 +18,9 @@ impl Chance {
         ((high * end as u64) >> 32) as usize
     }
 
-    /// `count` different numbers below `end`, ascending; all where there are no more.
+    /// Draws `min(count, end)` distinct numbers below `end`, in ascending order.
     ///
-    /// One from each of `count` equal ranges: spread over data that was written in some order.
+    /// The sample is stratified, one number from each of `count` equal ranges, so it covers ordered data evenly.
     pub(super) fn spread(&mut self, count: usize, end: usize) -> Vec<u32> {
         let count = count.min(end);
         let bound = |part: usize| (part as u64 * end as u64 / count as u64) as usize;

@@ -1,4 +1,4 @@
-//! The ranking of an index's clusters by their distance from a query: by a scan of the centroids' codes, or through a graph.
+//! Cluster ranking by distance from a query, using either a scan of the centroid codes or the centroid graph.
 
 use super::clusters::Clusters;
 use super::cutoff::{SortKey, partition};
@@ -9,56 +9,56 @@ use super::stop::StopRule;
 use crate::vector::kernel::{self, distance_squared};
 use crate::vector::rabitq::{BLOCK_ROWS, CodeQuery, ROUNDING, RowCodeBits, scan_bytes, step};
 
-/// How far beyond its centroid, in spreads, a cluster is taken to reach towards a query under dot product.
+/// Assumed extent of a cluster towards the query under dot product, in spreads.
 ///
-/// Euclidean distances need none: they count a wide cluster's spread by themselves. With this much both put clusters
-/// of unit vectors in nearly the same order; measured, it halves the clusters to look into.
+/// Euclidean distance already accounts for the spread. With this value both metrics rank clusters of unit vectors almost
+/// identically; in measurements it halves the number of probes.
 const SPREADS_TOWARDS: f32 = 0.35;
 
-/// Standard deviations that a centroid's distance is allowed below its estimate: a cluster that is left out for one that is
-/// hardly farther costs nothing.
+/// Error bound of a centroid's estimated distance, in standard deviations. Swapping a cluster for a slightly farther one is
+/// harmless.
 const DEVIATIONS: f32 = 0.6;
 
-/// Blocks of centroids that are looked at in the order of their distance.
+/// Number of centroid blocks scanned in order of distance.
 const BLOCKS_SORTED: usize = 32;
 
-/// Narrowest beam of a walk through the graph.
+/// Minimum beam width of a graph walk.
 const BEAM_MIN: usize = 8;
 /// Centroids that a scan ranks in the time that a walk takes to expand one node.
 const CENTROIDS_A_NODE: usize = 256;
-/// Largest error of a centroid's estimated distance, as a share of the error of its rows' codes, that spares the exact distance.
+/// Maximum error of a centroid's estimated distance, relative to that of its row codes, for skipping the exact distance.
 const ERROR_SHARE: f32 = 0.3;
 
-/// A cluster that a search is to look into.
+/// A cluster to probe.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Near {
-    /// Which of the indexes searched, by its place among them.
+    /// Position of the cluster's index among the searched indexes.
     pub index: u32,
     /// The cluster's number in its index.
     pub cluster: u32,
     /// Squared distance of the placed query from the centroid.
     pub(super) centroid_distance: f32,
-    /// What clusters are put in order by.
+    /// The ranking key.
     pub(super) distance: f32,
-    /// No row of the cluster is nearer than this.
+    /// Lower bound on the distance of any row in the cluster.
     pub(super) bound: f32,
 }
 
-/// Limits of a choice.
+/// Limits for one round of cluster selection.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Limits {
-    /// The number of clusters.
+    /// Maximum number of clusters.
     pub(super) most: usize,
-    /// The distance below which they lie.
+    /// Exclusive upper bound on their distance.
     pub(super) distance: f32,
-    /// The number of blocks of centroids, the nearest of all, that they are chosen from.
+    /// Maximum number of centroid blocks to scan, nearest first.
     pub(super) blocks: usize,
     /// A stop rule that lowers `distance` rank by rank, and the distance of the k-th nearest row.
     pub(super) stop: Option<(StopRule, f32)>,
 }
 
 impl Limits {
-    /// As many clusters, the nearest wherever they are.
+    /// Limits only the number of clusters.
     pub(super) fn most(most: usize) -> Self {
         Self {
             most,
@@ -72,13 +72,13 @@ impl Limits {
 /// The state of one query's ranking.
 #[derive(Debug)]
 pub(super) struct Ranking {
-    /// Clusters that are not to be named again, a bit each.
+    /// Bitmap of the clusters already selected or excluded.
     taken: Vec<u64>,
     n_taken: usize,
     /// Squared distance of the query from the mean of each block of centroids; empty before the first scan.
     means: Vec<f32>,
     walk: Option<Walk>,
-    /// Most clusters that a walk finds in less time than a scan.
+    /// Largest cluster count for which a walk beats a scan.
     walk_max: usize,
 }
 
@@ -99,18 +99,19 @@ impl Ranking {
         self.n_taken
     }
 
-    /// Leaves a cluster out of later rounds.
+    /// Excludes a cluster from later rounds.
     pub(super) fn take(&mut self, cluster: u32) {
         self.taken[cluster as usize / 64] |= 1 << (cluster % 64);
         self.n_taken += 1;
     }
 
-    /// Leaves clusters out from the start, a bit each.
+    /// Excludes a bitmap of clusters before the first round.
     pub(super) fn exclude(&mut self, clusters: &[u64]) {
         self.taken.copy_from_slice(clusters);
     }
 
-    /// Most clusters below the `limit` of their rank that are worth asking for next. A walk resumes at no cost, and the rows found meanwhile may end it early.
+    /// Returns the maximum size of the next round, given the distance `limit` by rank. A walk resumes for free, and rows found
+    /// in the meantime may end it early.
     pub(super) fn step(&self, limit: impl Fn(usize) -> f32) -> usize {
         let needs_scan =
             |walk: &Walk| walk.count_below(limit(self.walk_max.max(1))) > self.walk_max / 2;
@@ -123,7 +124,7 @@ impl Ranking {
         }
     }
 
-    /// Finds the nearest clusters within some limits that are not taken, nearest first; `index` labels them.
+    /// Returns the nearest remaining clusters within `limits`, nearest first, labelled with `index`.
     pub(super) fn next(
         &mut self,
         query: &CodeQuery,
@@ -144,7 +145,7 @@ impl Ranking {
         self.scan(&scorer, limits)
     }
 
-    /// Finds clusters through the graph; `None` where excluded ones fill the beam, or the walk runs out of nodes.
+    /// Finds clusters through the graph; `None` if excluded ones fill the beam, or the walk runs out of nodes.
     fn walk(&mut self, graph: &Graph, scorer: &Scorer<'_>, limits: Limits) -> Option<Vec<Near>> {
         let query = scorer.query;
         let walk = self.walk.get_or_insert_with(|| Walk::new(graph, query));
@@ -169,7 +170,7 @@ impl Ranking {
         (is_exhaustive || is_enough).then_some(near)
     }
 
-    /// Finds centroids by their codes, as rows are found.
+    /// Finds clusters by scanning the centroid codes.
     fn scan(&mut self, scorer: &Scorer<'_>, limits: Limits) -> Vec<Near> {
         let Scorer {
             query, clusters, ..
@@ -219,7 +220,7 @@ impl Ranking {
             .collect()
     }
 
-    /// Lists the blocks of centroids to scan. Without a fixed distance limit the nearest come first and set a threshold for the rest.
+    /// Lists the centroid blocks to scan. Without a fixed distance limit, the nearest go first to tighten the threshold.
     fn blocks(&self, limits: Limits) -> Vec<SortKey> {
         let blocks = self
             .means
@@ -243,13 +244,13 @@ impl Ranking {
 /// The nearest clusters so far, and up to half as many others: an occasional selection is cheaper than a heap.
 struct Nearest {
     most: usize,
-    /// No cluster that is as far is chosen.
+    /// Exclusive upper bound on the distance of a selected cluster.
     threshold: f32,
     kept: Vec<SortKey>,
     stop: Option<(StopRule, f32)>,
-    /// Clusters that rank before all of these.
+    /// Number of clusters selected in earlier rounds.
     n_taken: usize,
-    /// Clusters that were kept when the stop rule was last applied.
+    /// Length of `kept` when the stop rule was last applied.
     n_checked: usize,
 }
 
@@ -285,7 +286,7 @@ impl Nearest {
         }
     }
 
-    /// Lowers the threshold: a cluster beyond most of those kept ranks after them, and has to be within the limit of that rank.
+    /// Lowers the threshold: a cluster farther than most of `kept` ranks after them, so the limit for that rank applies.
     fn apply_stop_rule(&mut self) {
         if let Some((stop, farthest)) = self.stop.filter(|(stop, _)| stop.taper > 0.0) {
             let rank = 3 * self.kept.len() / 4;
@@ -319,11 +320,11 @@ struct Scorer<'a> {
     query: &'a CodeQuery,
     clusters: &'a Clusters,
     index: u32,
-    /// Under dot product: the place of the zero vector.
+    /// Under dot product: the placed zero vector.
     origin: Option<&'a [f32]>,
-    /// Under dot product: the length of the query as it was given.
+    /// Under dot product: the norm of the query before placement.
     query_length: f32,
-    /// Coarsest step of a centroid's code that is exact enough, for a spread of 1.
+    /// Largest acceptable quantization step of a centroid code, for a spread of 1.
     step_max: f32,
 }
 
@@ -354,11 +355,11 @@ impl<'a> Scorer<'a> {
             true => estimate.distance(),
             false => distance_squared(self.query.placed(), centroid),
         };
-        // Under dot product, distances are less by the squared norm that the centroid had before it was placed.
+        // Under dot product, subtract the centroid's squared norm before placement.
         let norm_squared = self
             .origin
             .map_or(0.0, |origin| distance_squared(origin, centroid));
-        // As near as it may be: what is left of long terms is rounding, mostly.
+        // Take the lower bound: the difference of large terms is mostly rounding error.
         let rounding = ROUNDING * (centroid_distance + norm_squared);
         let distance = centroid_distance - norm_squared - rounding;
         Near {
@@ -370,15 +371,15 @@ impl<'a> Scorer<'a> {
         }
     }
 
-    /// How much nearer than its centroid a cluster is taken to be.
+    /// The discount on a centroid's distance for its cluster's spread.
     fn lead(&self, spread: f32) -> f32 {
         2.0 * SPREADS_TOWARDS * spread * self.query_length
     }
 
-    /// The least distance that a row of a cluster can have, where one at the centroid has `distance`.
+    /// Lower bound on the distance of a cluster's rows, given the `distance` of its centroid.
     fn bound(&self, distance: f32, radius: f32) -> f32 {
         if self.origin.is_some() {
-            // The product of the query with a residual is at most that of their lengths.
+            // Cauchy-Schwarz bounds the dot product of the query and a residual.
             distance - 2.0 * radius * self.query_length
         } else {
             (distance.max(0.0).sqrt() - radius).max(0.0).powi(2)

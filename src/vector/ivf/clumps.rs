@@ -1,30 +1,28 @@
-//! Clumps that ended up in one cluster.
+//! Detection of dense clumps that share a cluster.
 //!
-//! The distance that codes tell of a row is off by a part of its distance from the centroid. In a cluster of several dense clumps all
-//! rows are far from it, and those of one clump cannot be told apart: each clump is to have a centroid of its own.
+//! A code's error is proportional to the row's distance from the centroid. In a cluster of several dense clumps every row is
+//! far from the centroid, so the rows of a clump are indistinguishable. Each clump needs its own centroid.
 
 use super::chance::Chance;
 use super::kmeans::{self, chosen_rows};
 use super::outliers;
 use crate::vector::kernel;
 
-/// Most clumps that are looked for in a cluster.
+/// Maximum clumps per cluster.
 const CLUMPS_MAX: usize = 16;
-/// Fewer rows are all compared exactly where it matters.
+/// Minimum cluster size to split; smaller clusters can be reranked in full.
 const ROWS_MIN: usize = 64;
-/// Rows that tell whether there are any, about.
+/// Approximate sample size of the initial test for clumps.
 const ROWS_FEW: usize = 64;
-/// The part of the squared distances from one centroid that is left with several, if rows are in clumps. Without clumps
-/// it is a half and more.
+/// Rows are clumped if splitting leaves less than this fraction of the squared error. Without clumps, half or more remains.
 const ERROR_LEFT: f64 = 0.25;
-/// Times the error of the most clumps that fewer may have: then they are as many as there are.
+/// A smaller clump count is accepted if its error is within this factor of the error at the maximum count.
 const ERROR_MORE: f64 = 1.3;
 
-/// The part of their squared lengths up to which rows may differ from their mean by its rounding alone.
+/// Squared error, relative to the squared norms, that rounding of the mean alone can explain.
 const ROUNDED: f64 = 1e-10;
 
-/// Finds the clumps that the rows of a cluster, `[n, dims]`, are in: their number, and that of each row. `None` where
-/// rows are in one, or few.
+/// Splits a cluster, `[n, dims]`, into clumps. Returns their count and each row's clump; `None` for one clump or few rows.
 pub(super) fn find(rows: &[f32], dims: usize) -> Option<(usize, Vec<u32>)> {
     if rows.len() / dims < ROWS_MIN {
         return None;
@@ -38,7 +36,7 @@ pub(super) fn find(rows: &[f32], dims: usize) -> Option<(usize, Vec<u32>)> {
         let centroids = kmeans::centroids(rows, dims, count, 0, iterations);
         assign(rows, dims, &centroids)
     };
-    // Most clusters are one clump, and are to cost little: some of the rows tell.
+    // Most clusters are a single clump, so test a sample first.
     let few = Chance::new(0).spread(ROWS_FEW, rows.len() / dims);
     let few: Vec<f32> = chosen_rows(rows, dims, &few).flatten().copied().collect();
     let (_, all_few) = assign(&few, dims, &kmeans::mean(&few, dims));
@@ -56,7 +54,7 @@ pub(super) fn find(rows: &[f32], dims: usize) -> Option<(usize, Vec<u32>)> {
     })
 }
 
-/// Assigns each row to the nearest centroid; gives also the sum of the squared distances.
+/// Assigns each row to the nearest centroid; also returns the sum of squared distances.
 fn assign(rows: &[f32], dims: usize, centroids: &[f32]) -> (Vec<u32>, f64) {
     let n_rows = rows.len() / dims;
     let mut nearest = vec![(f32::INFINITY, 0); n_rows];
@@ -84,7 +82,7 @@ mod tests {
 
     const DIMS: usize = 64;
 
-    /// Rows in turn about some points that lie apart.
+    /// Generates rows round-robin around well-separated points.
     fn about(points: usize, rows: usize, width: f32) -> Vec<f32> {
         let mut numbers = Numbers(3);
         let centres = numbers.take(points * DIMS);
@@ -102,7 +100,7 @@ mod tests {
         for points in [2, 5, 9] {
             let (count, assigned) = find(&about(points, 400, 0.05), DIMS).expect("clumps");
             assert!((points..=2 * points).contains(&count), "{points}: {count}");
-            // No part has rows of two clumps, but for one or two that centroids started in vain for.
+            // No part mixes clumps, except for one or two with badly seeded centroids.
             let mut clumps = vec![std::collections::BTreeSet::new(); count];
             for (row, part) in assigned.iter().enumerate() {
                 clumps[*part as usize].insert(row % points);

@@ -1,4 +1,4 @@
-//! The clusters of one index in memory: all that a search needs before it reads codes.
+//! In-memory cluster metadata of one index: everything a search needs before it reads codes.
 
 use std::ops::Range;
 
@@ -12,15 +12,15 @@ use crate::types::DistanceMetric;
 use crate::vector::kernel;
 use crate::vector::rabitq::{BLOCK_ROWS, RowCodeBits, Space, encode_cluster, scan_bytes};
 
-/// So few rows are compared exactly where codes cannot tell them apart.
+/// A row count small enough to rerank exactly when codes cannot separate the rows.
 const ROWS_FEW: u32 = 32;
-/// The part of the rows that may be missed that clusters may miss; codes miss the others.
+/// Fraction of the miss budget spent on cluster selection; the rest goes to quantization.
 const MISSED_BY_CLUSTERS: f64 = 0.7;
 
-/// Fewest clusters that get a graph: fewer centroids are scanned in less time than a walk takes.
+/// Minimum cluster count for a graph; below it a scan is faster than a walk.
 const GRAPH_CLUSTERS_MIN: usize = 4_096;
 
-/// Centroids, and codes of them: a query looks for near centroids as it looks for near rows.
+/// Centroids and their codes, which are searched the same way as rows.
 #[derive(Debug)]
 pub struct Clusters {
     dims: usize,
@@ -28,9 +28,9 @@ pub struct Clusters {
     reach: Reach,
     extents: Vec<Extent>,
     rows: usize,
-    /// Under dot product, where distances depend on it: the place of the zero vector.
+    /// The placed zero vector, needed only under dot product.
     origin: Option<Vec<f32>>,
-    /// Under dot product: how long the longest rows are, but for a few.
+    /// Under dot product: the largest row norm, ignoring a few outliers.
     length: f32,
     /// The mean squared distance of rows from their centroids.
     spread_squared: f32,
@@ -40,7 +40,7 @@ pub struct Clusters {
     graph: Option<Graph>,
 }
 
-/// A cluster and the place of its codes, together so that a search pays one cache miss for both.
+/// A cluster and the offsets of its codes, stored together to save a cache miss.
 #[derive(Debug)]
 struct Extent {
     cluster: Cluster,
@@ -48,10 +48,10 @@ struct Extent {
     first_block: u32,
 }
 
-/// The centroids as rows of clusters of their own, a scan block each: neighbours are numbered together.
+/// The centroids encoded as rows of second-level clusters, one scan block each. Nearby centroids have adjacent numbers.
 #[derive(Debug, Default)]
 pub(super) struct Nested {
-    /// Their means, `[blocks, dims]`.
+    /// The mean of each block, `[blocks, dims]`.
     pub(super) means: Vec<f32>,
     /// The largest spread in each block.
     pub(super) spreads: Vec<f32>,
@@ -59,29 +59,29 @@ pub(super) struct Nested {
     pub(super) codes: Vec<u8>,
 }
 
-/// Where a row lies.
+/// A row and its slot in an index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Place {
-    /// Its slot, counted over all clusters.
+    /// The slot, numbered across all clusters.
     pub slot: u32,
-    /// The row.
+    /// The row number.
     pub row: u32,
 }
 
-/// The slot of each row: 4 bytes a row, as the list of rows by slot.
+/// A map from row to slot. Takes 4 bytes per row, like its inverse.
 #[derive(Debug)]
 pub struct Slots(Vec<u32>);
 
 impl Slots {
-    /// Stands for the slot of a row that has no vector.
+    /// Sentinel for a row without a vector.
     const NONE: u32 = u32::MAX;
 
-    /// Of `n_rows` rows, none of which has a slot yet.
+    /// Creates a map of `n_rows` unassigned rows.
     pub fn new(n_rows: usize) -> Self {
         Self(vec![Self::NONE; n_rows])
     }
 
-    /// Takes the rows of the slots from `first` on, `u32` little-endian.
+    /// Assigns consecutive slots from `first` to `rows`, which are little-endian `u32`.
     pub fn fill(&mut self, first: usize, rows: &[u8]) {
         for (slot, row) in (first as u32..).zip(rows.as_chunks::<4>().0) {
             if let Some(place) = self.0.get_mut(u32::from_le_bytes(*row) as usize) {
@@ -90,26 +90,26 @@ impl Slots {
         }
     }
 
-    /// Where a row lies; `None` where it has no vector.
+    /// Looks up a row's slot; `None` if the row has no vector.
     pub fn place(&self, row: u32) -> Option<Place> {
         let slot = self.0.get(row as usize).copied();
         let slot = slot.filter(|slot| *slot != Self::NONE)?;
         Some(Place { slot, row })
     }
 
-    /// The bytes that it takes.
+    /// Memory usage in bytes.
     pub fn bytes(&self) -> u64 {
         4 * self.0.len() as u64
     }
 }
 
 impl Clusters {
-    /// Makes ready the clusters of an index: `centroids` is `[clusters, padded_dims]`, the row codes have `bits`.
+    /// Prepares the clusters of an index for search. `centroids` is `[clusters, padded_dims]`; `bits` is the row code width.
     ///
-    /// Takes memory for another third of the centroids.
+    /// Allocates an extra third of the size of the centroids.
     ///
     /// # Panics
-    /// Where there is not one centroid for each cluster.
+    /// If the centroid and cluster counts differ.
     pub fn new(
         space: &Space,
         bits: RowCodeBits,
@@ -158,8 +158,8 @@ impl Clusters {
         self.reach = reach;
     }
 
-    /// Builds a graph of the centroids where there are so many that searches gain by it. Dot product is no distance that a
-    /// proximity graph could follow.
+    /// Builds the centroid graph if there are enough centroids to benefit. Skipped under dot product, which a proximity graph
+    /// cannot navigate.
     pub(super) fn build_graph(&mut self, space: &Space) {
         if self.len() >= GRAPH_CLUSTERS_MIN && self.origin.is_none() {
             self.graph = Graph::build(space, &self.centroids);
@@ -185,7 +185,7 @@ impl Clusters {
         self.rows
     }
 
-    /// The slots of a cluster: where its rows are listed.
+    /// The slot range of a cluster.
     #[inline]
     pub fn slots(&self, cluster: usize) -> Range<usize> {
         let Extent {
@@ -196,7 +196,7 @@ impl Clusters {
         first_slot as usize..(first_slot + cluster.rows) as usize
     }
 
-    /// Where the scan blocks of a cluster lie among those of all, bytes.
+    /// The byte range of a cluster's scan blocks.
     #[inline]
     pub fn scan_range(&self, cluster: usize) -> Range<usize> {
         let extent = &self.extents[cluster];
@@ -204,7 +204,7 @@ impl Clusters {
         start..start + scan_bytes(extent.cluster.rows as usize, self.dims)
     }
 
-    /// Where the row codes of a cluster lie among those of all, bytes.
+    /// The byte range of a cluster's row codes.
     #[inline]
     pub fn codes_range(&self, cluster: usize) -> Range<usize> {
         let (slots, row_bytes) = (self.slots(cluster), self.row_bytes());
@@ -224,10 +224,10 @@ impl Clusters {
             - 1
     }
 
-    /// Sorts places by slot and hands those of each cluster to `each`, with its number.
+    /// Sorts `places` by slot and calls `each` once per cluster, with its number and rows.
     ///
     /// # Panics
-    /// Where a slot is none of these clusters'.
+    /// If a slot is out of range.
     pub fn by_cluster(&self, places: &mut [Place], mut each: impl FnMut(usize, &[Place])) {
         places.sort_unstable_by_key(|place| place.slot);
         let mut rest = &*places;
@@ -242,30 +242,29 @@ impl Clusters {
         }
     }
 
-    /// Whether so few rows match a filter that comparing each by its row code takes less time than looking through
-    /// clusters for the nearest `most` of them.
+    /// Whether scoring every match by its row code is faster than probing clusters for the nearest `most`.
     pub fn is_few(&self, matching: usize, most: usize) -> bool {
-        // Measured: a row that is looked up costs an eighth of a cluster that is looked through.
+        // Measured: a row lookup costs an eighth of a cluster scan.
         const ROWS_A_CLUSTER: usize = 8;
         let near = self.clusters_near_matching(most, matching, MISSED);
         matching <= most || matching < ROWS_A_CLUSTER * near
     }
 
-    /// How many clusters to look into for the nearest `most` of the rows that match, as [`Self::clusters_near`] says: they are some
-    /// of the nearest of all rows.
+    /// Like [`Self::clusters_near`], for the nearest `most` of `matching` rows, which are a subset of the unfiltered
+    /// neighbours.
     pub fn clusters_near_matching(&self, most: usize, matching: usize, missed: f64) -> usize {
         self.clusters_near(self.neighbours(most, matching), missed)
     }
 
-    /// Number of the nearest rows that have the nearest `most` of those that match among them, about.
+    /// Estimates the number of unfiltered neighbours that contain the nearest `most` matches.
     fn neighbours(&self, most: usize, matching: usize) -> f64 {
         most as f64 * self.rows() as f64 / matching.max(1) as f64
     }
 
-    /// How many clusters to look into for `neighbours` rows, of which a share of `missed` may be missed.
+    /// The number of clusters to probe for `neighbours` rows at a miss rate of `missed`.
     pub fn clusters_near(&self, neighbours: f64, missed: f64) -> usize {
-        // The measure covers a hundred neighbours. Beyond those, data in clumps would have it that a clump or two hold
-        // any number of rows: look at many times as many as wanted.
+        // Calibration covers 100 neighbours. On clumped data, extrapolation would predict that a clump or two hold any number
+        // of rows, so scan at least a multiple of the requested count.
         const ROWS_A_NEIGHBOUR: f64 = 10.0;
         let rows_a_cluster = self.rows() as f64 / self.len() as f64;
         let holding = (ROWS_A_NEIGHBOUR * neighbours / rows_a_cluster) as usize;
@@ -276,8 +275,8 @@ impl Clusters {
         clusters.max(1).min(self.len())
     }
 
-    /// The stop rule that finds the nearest `most` of the rows that match, but for a share of `missed`. `None` where it was not
-    /// measured, and under dot product, where margins tell nothing.
+    /// The stop rule for the nearest `most` matches at a miss rate of `missed`. `None` if uncalibrated, and under dot product,
+    /// where margins are meaningless.
     pub(super) fn stop_rule(
         &self,
         most: usize,
@@ -298,7 +297,7 @@ impl Clusters {
         };
         let mut among_all = rule(self.neighbours(most, matching))?;
         if matching < self.rows {
-            // Where a filter follows the vectors, all rows around the matches match too.
+            // If the filter is correlated with the vectors, the neighbours of a match also match.
             among_all.margin = among_all.margin.max(rule(most as f64)?.margin);
         }
         Some(among_all)
@@ -309,10 +308,10 @@ impl Clusters {
         stop::margin(distance, farthest, self.spread_squared)
     }
 
-    /// The vector to search these clusters for in place of `vector`, and others beside them.
+    /// Rescales `vector` for a search of `all` indexes.
     ///
-    /// Under dot product the length of a query changes no order, and codes are the more exact the less it differs from
-    /// that of the nearest rows, which are the longest. Under the other metrics it is `vector` itself.
+    /// Under dot product the query norm does not affect the ranking, and codes are most accurate when it is close to that of
+    /// the nearest rows, which are the longest. Other metrics leave `vector` unchanged.
     pub fn query<'a>(all: impl Iterator<Item = &'a Self>, vector: &[f32]) -> Vec<f32> {
         let longest = all.map(|clusters| clusters.length).fold(0.0, f32::max);
         let squares = vector.iter().map(|x| f64::from(*x) * f64::from(*x));
@@ -325,7 +324,7 @@ impl Clusters {
         scaled.collect()
     }
 
-    /// Makes a row, as it is placed, what [`Self::query`] makes of a vector.
+    /// Like [`Self::query`], for a placed vector.
     pub(super) fn make_query(&self, placed: &mut [f32]) {
         let Some(origin) = &self.origin else {
             return;
@@ -340,7 +339,7 @@ impl Clusters {
         }
     }
 
-    /// The bytes it takes in memory, about: centroids, and codes of them.
+    /// Approximate memory usage in bytes, mostly centroids and their codes.
     pub fn memory_bytes(&self) -> usize {
         self.centroids.len() * 11 / 2
             + self.len() * 96
@@ -352,7 +351,7 @@ impl Clusters {
         &self.centroids
     }
 
-    /// Bits a component has in a row code.
+    /// Bits per component of a row code.
     pub fn bits(&self) -> RowCodeBits {
         self.bits
     }
@@ -367,13 +366,13 @@ impl Clusters {
         self.extents[cluster].cluster
     }
 
-    /// Prefetches what is known of a cluster beside its centroid.
+    /// Prefetches a cluster's metadata, but not its centroid.
     #[inline]
     pub(super) fn prefetch(&self, cluster: u32) {
         kernel::prefetch(std::slice::from_ref(&self.extents[cluster as usize]));
     }
 
-    /// The place of the zero vector, where distances depend on it.
+    /// The placed zero vector, if the metric needs it.
     pub(super) fn origin(&self) -> Option<&[f32]> {
         self.origin.as_deref()
     }
@@ -387,7 +386,7 @@ fn spread_squared(clusters: &[Cluster]) -> f32 {
     (squares.sum::<f64>() / rows.max(1.0)) as f32
 }
 
-/// About the length of the longest rows, but for a few.
+/// Estimates the largest row norm, ignoring a few outliers.
 fn longest(origin: &[f32], centroids: &[f32], clusters: &[Cluster]) -> f32 {
     let mut lengths = vec![0.0; clusters.len()];
     kernel::active().l2_squared(origin, centroids, &mut lengths);

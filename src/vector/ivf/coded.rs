@@ -1,4 +1,4 @@
-//! Rows of several indexes, known by their codes.
+//! Rows of several indexes, reconstructed from their codes.
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
@@ -8,18 +8,18 @@ use super::joint::Source;
 use crate::vector::kernel;
 use crate::vector::rabitq::{CodedRow, RowCodeBits, Space, decode, step};
 
-/// The rows of some indexes, those around one centroid one after the other.
+/// The quantized rows of several indexes, grouped by centroid.
 pub(super) struct Coded<'a, S> {
     pub(super) dims: usize,
     row_bytes: usize,
     indexes: &'a [S],
-    /// Translation of each index into the space of all, and its centroids there, `[clusters, dims]`.
+    /// Each index's translation into the common space, and its translated centroids, `[clusters, dims]`.
     moved: Vec<(Vec<f32>, Vec<f32>)>,
-    /// The number of the first row of each index: numbers count on from index to index.
+    /// The first global row number of each index.
     starts: &'a [u32],
-    /// Index, cluster and slot in it of each row.
+    /// Each row's index, cluster and slot within the cluster.
     places: Vec<(u32, u32, u32)>,
-    /// The first row around each centroid, and the end of the last one's.
+    /// The first row of each centroid, followed by the total row count.
     around: Vec<u32>,
 }
 
@@ -63,17 +63,17 @@ impl<'a, S: Source> Coded<'a, S> {
         self.places.len()
     }
 
-    /// The centroid that a row lies around.
+    /// The centroid of a row.
     pub(super) fn centroid(&self, row: u32) -> &[f32] {
         self.code(row).1
     }
 
-    /// The rows around each centroid.
+    /// The row range of each centroid.
     pub(super) fn around(&self) -> impl Iterator<Item = Range<u32>> {
         self.around.windows(2).map(|ends| ends[0]..ends[1])
     }
 
-    /// Writes where some rows lie, about: `[rows, dims]`.
+    /// Decodes approximate vectors into `out`, `[rows, dims]`.
     pub(super) fn read(&self, rows: &[u32], out: &mut Vec<f32>) {
         out.resize(rows.len() * self.dims, 0.0);
         for (row, out) in rows.iter().zip(out.chunks_exact_mut(self.dims)) {
@@ -83,20 +83,20 @@ impl<'a, S: Source> Coded<'a, S> {
         }
     }
 
-    /// Writes where a row lies, about, and gives what its code tells of it to one around another point.
+    /// Decodes a row into `out` and returns the parameters for requantizing it around `point`.
     pub(super) fn coded_around(&self, row: u32, point: &[f32], out: &mut [f32]) -> CodedRow {
         let (shift, centroid, code) = self.code(row);
         coded_around(code, centroid, Some(shift), point, out)
     }
 
-    /// The number of a row among those of all indexes.
+    /// The global number of a row.
     pub(super) fn number(&self, row: u32) -> u32 {
         let (index, cluster, slot) = self.places[row as usize];
         let rows = self.indexes[index as usize].bytes(cluster as usize).rows;
         self.starts[index as usize] + u32::from_le_bytes(rows.as_chunks().0[slot as usize])
     }
 
-    /// Translation of a row's index, the centroid of its cluster in the space of all, and its code.
+    /// The translation of a row's index, its centroid in the common space, and its code.
     fn code(&self, row: u32) -> (&[f32], &[f32], &[u8]) {
         let (index, cluster, slot) = self.places[row as usize];
         let (shift, centroids) = &self.moved[index as usize];
@@ -110,8 +110,8 @@ impl<'a, S: Source> Coded<'a, S> {
     }
 }
 
-/// Writes where a row lies, about, by its code around `centroid`, and gives what this tells of it to one around `point`. `shift` is the
-/// translation of the row's own space into that of both, if they differ.
+/// Decodes a code relative to `centroid` into `out` and returns the parameters for requantizing it around `point`. `shift`
+/// translates the row's original space into the common one, if they differ.
 pub(super) fn coded_around(
     code: &[u8],
     centroid: &[f32],
@@ -125,7 +125,7 @@ pub(super) fn coded_around(
         kernel::active().dot(a, b, &mut product);
         product[0]
     };
-    // The code adds its product with the centroid as that lies in the space of its index.
+    // The code includes its dot product with the untranslated centroid.
     let product = dot(point, out) - shift.map_or(0.0, |shift| dot(shift, out));
     let mut apart = [0.0];
     kernel::active().l2_squared(point, centroid, &mut apart);
@@ -136,10 +136,9 @@ pub(super) fn coded_around(
     }
 }
 
-/// The clusters around each centroid: which index, and which of its clusters. Indexes that took over the centroids of another have
-/// most of them in common.
+/// Groups `(index, cluster)` pairs by centroid. Indexes built on reused centroids have most of them in common.
 fn by_centroid(moved: &[(Vec<f32>, Vec<f32>)], dims: usize) -> Vec<Vec<(usize, usize)>> {
-    // Neighbours stand together in each index: the one with the most clusters gives the order.
+    // Nearby centroids are adjacent in each index; the index with the most clusters determines the order.
     let mut order: Vec<usize> = (0..moved.len()).collect();
     order.sort_by_key(|index| Reverse(moved[*index].1.len()));
     let mut known: HashMap<Vec<u32>, usize> = HashMap::new();

@@ -2,7 +2,7 @@
 
 use crate::vector::TopK;
 
-/// Distances that are moved at once.
+/// Distances per SIMD operation.
 pub(super) const LANES: usize = 4;
 /// Largest `k` for a sorted array. An insertion rewrites all of it without a branch, which beats the mispredictions of a heap.
 const SORTED_MAX: usize = 160;
@@ -17,13 +17,13 @@ pub(super) struct Cutoff {
 
 #[derive(Debug)]
 enum Storage {
-    /// Ascending down each lane, then on at the top of the next: the predecessors of a row are the row before it.
+    /// Sorted in column-major order, so each row holds the predecessors of the next.
     Array(Vec<[f32; LANES]>),
     Heap(TopK<()>),
 }
 
 impl Cutoff {
-    /// Starts without distances: infinite, or below every distance where `k` is 0.
+    /// Creates an empty cutoff. Its value is infinity, or negative infinity if `k` is 0.
     pub(super) fn new(k: usize) -> Self {
         let smallest = match k {
             1..=SORTED_MAX => {
@@ -67,7 +67,7 @@ impl Cutoff {
     }
 }
 
-/// Finds the k-th smallest distance in registers, for k = `ROWS * LANES`; infinite where there are fewer.
+/// Finds the k-th smallest distance in registers, for k = `ROWS * LANES`; infinite if there are fewer.
 #[inline]
 pub(super) fn kth_smallest<const ROWS: usize>(distances: &[f32]) -> f32 {
     let mut rows = [[f32::INFINITY; LANES]; ROWS];

@@ -1,4 +1,4 @@
-//! Rows in the order of their clusters, and their codes.
+//! Grouping of rows by cluster, and cluster encoding.
 
 use std::ops::Range;
 
@@ -11,24 +11,24 @@ use super::tree::Tree;
 use crate::vector::kernel;
 use crate::vector::rabitq::{BLOCK_ROWS, RowCodeBits, Space, encode_cluster};
 
-/// A cluster with more rows is divided.
+/// Larger clusters are split.
 pub(super) const CLUSTER_ROWS_MAX: usize = 4 * CLUSTER_ROWS;
-/// Bytes of placed rows held while they are encoded: a cluster with more is cut.
+/// Maximum bytes of placed rows buffered for encoding; larger clusters are split.
 const PLACED_BYTES_MAX: usize = 32 << 20;
 
 /// The rows of each cluster.
 #[derive(Debug)]
 pub struct Division {
-    /// Rows, cluster after cluster, ascending within one.
+    /// Row numbers, grouped by cluster and ascending within each.
     rows: Vec<u32>,
     /// Start of each cluster in `rows`, and the end of the last one, which has the outliers.
     starts: Vec<usize>,
-    /// Centroids of all clusters but the last, where other indexes have them too.
+    /// Centroids of all clusters but the last, if shared with other indexes.
     shared: Option<Vec<f32>>,
 }
 
 impl Division {
-    /// Sorts rows by cluster: `assigned` has the cluster of each row, of those of `tree`.
+    /// Sorts rows by cluster; `assigned` holds each row's cluster in `tree`.
     pub fn new(tree: &Tree, assigned: &[u32]) -> Self {
         let clusters = tree.clusters() + 1;
         let mut starts = vec![0; clusters + 1];
@@ -51,16 +51,15 @@ impl Division {
         }
     }
 
-    /// Number of clusters that there are to encode, the outliers counted as one.
+    /// Number of clusters to encode, counting the outliers as one.
     pub fn clusters(&self) -> usize {
         self.starts.len() - 1
     }
 
-    /// Encodes the clusters of a range; `read` writes the `dims` components of a row. Takes memory for 64 MiB of rows
-    /// beside the result.
+    /// Encodes a range of clusters; `read` writes the `dims` components of a row. Uses 64 MiB of working memory.
     ///
-    /// Clusters without rows are left out, large ones divided: a part may have fewer clusters than the range, or
-    /// more. Parts are to be joined in the order of their ranges.
+    /// Empty clusters are dropped and large ones split, so the cluster count may differ from the range's length. Results must
+    /// be concatenated in range order.
     pub fn encode(
         &self,
         space: &Space,
@@ -93,7 +92,7 @@ impl Division {
     }
 }
 
-/// Clusters so far.
+/// Accumulates encoded clusters.
 struct Encoder<'a> {
     space: &'a Space,
     bits: RowCodeBits,
@@ -109,7 +108,7 @@ impl<'a> Encoder<'a> {
         }
     }
 
-    /// Adds a cluster of some rows around their mean, or several where there are too many for one.
+    /// Adds a cluster centred on the mean of its rows, splitting it if it is too large or clumped.
     fn push(&mut self, rows: &[u32], placed: &[f32]) {
         let dims = self.space.padded_dims();
         if rows.len() > CLUSTER_ROWS_MAX {
@@ -124,12 +123,12 @@ impl<'a> Encoder<'a> {
         }
     }
 
-    /// Adds a cluster of some rows around a centroid that other indexes have too, unless a centroid of their own suits the rows
-    /// far better: then they are of a kind that those had few of.
+    /// Adds a cluster around a shared centroid, unless the rows' own mean fits much better, as it does for data that was rare
+    /// in the other indexes.
     fn push_around(&mut self, centroid: &[f32], rows: &[u32], placed: &[f32]) {
-        // Rows of the same kind lose a few percent by a centroid of others.
+        // Rows from the same distribution lose only a few percent with a shared centroid.
         const ERROR_MOST: f64 = 1.5;
-        /// The mean of fewer rows lies near them whatever their kind.
+        /// The mean of fewer rows overfits.
         const ROWS_FEW: usize = 16;
         let mean = kmeans::mean(placed, centroid.len());
         let error = |centroid: &[f32]| {
@@ -149,7 +148,7 @@ impl<'a> Encoder<'a> {
         self.push_codes(&centroid, rows, placed);
     }
 
-    /// Adds clusters of outliers, those of about one length together: a longer one is an outlier among them.
+    /// Adds clusters of outliers, grouped by norm, since outliers can have outliers of their own.
     fn push_outliers(&mut self, rows: &[u32], placed: &[f32]) {
         const ORDINARY_SHARE: f64 = 0.5;
         let dims = self.space.padded_dims();
@@ -167,7 +166,7 @@ impl<'a> Encoder<'a> {
         }
     }
 
-    /// Adds the parts of a cluster: `assigned` has the part of each row.
+    /// Adds each part of a split cluster; `assigned` holds each row's part.
     fn push_parts(&mut self, rows: &[u32], placed: &[f32], parts: usize, assigned: &[u32]) {
         let dims = self.space.padded_dims();
         let mut members = vec![Vec::new(); parts];
@@ -175,7 +174,7 @@ impl<'a> Encoder<'a> {
             members[*part as usize].push(member);
         }
         for members in members {
-            // Equal rows stay together however they are divided; then their number decides.
+            // K-means cannot separate identical rows, so split them by count.
             for members in members.chunks(CLUSTER_ROWS_MAX) {
                 let (rows, placed) = chosen(rows, placed, dims, members);
                 self.push_one(&rows, &placed);
@@ -193,7 +192,7 @@ impl<'a> Encoder<'a> {
     }
 }
 
-/// Chosen rows of a cluster, and their vectors.
+/// Gathers the row numbers and vectors of `members`.
 fn chosen(rows: &[u32], placed: &[f32], dims: usize, members: &[u32]) -> (Vec<u32>, Vec<f32>) {
     let numbers = members.iter().map(|member| rows[*member as usize]);
     let vectors = chosen_rows(placed, dims, members).flatten();

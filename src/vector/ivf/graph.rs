@@ -14,27 +14,27 @@ use crate::vector::rabitq::{
     BLOCK_ROWS, CodeQuery, RowCodeBits, Space, encode_cluster, scan_bytes,
 };
 
-/// Most edges of a node.
+/// Maximum out-degree.
 const DEGREE: usize = 32;
-/// Edges that pruning leaves; the rest is room for reverse edges.
+/// Out-degree after pruning; the remainder is reserved for reverse edges.
 const DEGREE_PRUNED: usize = 24;
 /// Beam width of the search for a new node's neighbours.
 const BUILD_BEAM: usize = 48;
-/// Beam width of the search after which a node that was missed gets another edge.
+/// Beam width of the repair pass, which adds an edge to each node it misses.
 const REPAIR_BEAM: usize = 4;
 /// Beam width with which every node must be reachable.
 const CHECK_BEAM: usize = 24;
 /// Vamana's alpha, for squared distances: an edge is dropped where a neighbour is this many times nearer to its end.
 const ALPHA: f32 = 1.2;
-/// Entry points that are chosen at random.
+/// Number of random entry points.
 const ENTRIES: usize = 16;
 /// Nearest nodes that a landmark covers; about one node in six becomes a landmark.
 const LANDMARK_COVER: usize = 24;
-/// Standard deviations that a landmark's distance is allowed below its estimate.
+/// Error bound of a landmark's estimated distance, in standard deviations.
 const LANDMARK_DEVIATIONS: f32 = 0.5;
 /// Landmarks that are prefetched before any of them is visited.
 const LANDMARKS_AT_ONCE: usize = 4;
-/// Most entry points, unreachable nodes included.
+/// Maximum number of entry points, including unreachable nodes.
 const ENTRIES_MAX: usize = 256;
 
 /// The neighbours of a node, padded with the node itself.
@@ -42,7 +42,7 @@ const ENTRIES_MAX: usize = 256;
 #[repr(align(64))]
 struct Edges([u32; DEGREE]);
 
-/// A proximity graph whose nodes are numbered as the centroids are.
+/// A proximity graph whose node numbers are centroid numbers.
 #[derive(Debug)]
 pub(super) struct Graph {
     edges: Vec<Edges>,
@@ -56,7 +56,7 @@ pub(super) struct Graph {
 }
 
 impl Graph {
-    /// Builds the graph of centroids, `[n, padded_dims]`; `None` where a search cannot reach many of them, as in clumps that are
+    /// Builds the graph of centroids, `[n, padded_dims]`; `None` if a search cannot reach many of them, as in clumps that are
     /// denser than the codes resolve.
     pub(super) fn build(space: &Space, centroids: &[f32]) -> Option<Self> {
         let dims = space.padded_dims();
@@ -135,7 +135,7 @@ impl Graph {
 pub(super) struct Walk {
     /// Squared distance of the query from the origin.
     norm_squared: f32,
-    /// Nodes whose distance is known; a byte each, as neighbours would wait for each other's words of a bitmap.
+    /// Nodes whose distance is known. A byte each, as a bitmap would create store dependencies between neighbours.
     visited: Vec<bool>,
     /// Visited nodes whose edges were followed.
     expanded: Vec<SortKey>,
@@ -220,7 +220,7 @@ impl Walk {
             if queue.is_empty() {
                 break;
             }
-            // Several nodes a step, so that their cache misses overlap.
+            // Expand several nodes per step, so that their cache misses overlap.
             let width = (beam / 3).max(2).min(queue.len());
             queue.select_nth_unstable(width - 1);
             let ends: Vec<_> = queue[..width]
@@ -270,7 +270,7 @@ impl Builder<'_> {
         kernel::distance_squared(self.centroid(a), self.centroid(b))
     }
 
-    /// Searches for a centroid; returns the nodes on the way, nearest first.
+    /// Searches for a centroid; returns the expanded nodes, nearest first.
     fn search(&self, node: u32, beam: usize) -> Vec<u32> {
         let query = CodeQuery::placed_at(self.centroid(node).to_vec());
         let mut walk = Walk::new(&self.graph, &query);
@@ -289,7 +289,7 @@ impl Builder<'_> {
         }
     }
 
-    /// Adds an edge, after pruning where there is no room for it.
+    /// Adds an edge, pruning first if the node is full.
     fn link(&mut self, from: u32, to: u32) {
         let mut edges = self.graph.edges[from as usize];
         if !edges.0.contains(&from) {
@@ -309,7 +309,7 @@ impl Builder<'_> {
         let mut candidates: Vec<SortKey> = candidates.collect();
         candidates.sort_unstable();
         let (mut edges, mut count) = ([node; DEGREE], 0);
-        // Edges that nothing occludes come first: in a clump the others would leave no room for those that lead out of it.
+        // Unoccluded edges go first; otherwise edges within a clump would crowd out those that leave it.
         for alpha in [1.0, ALPHA] {
             candidates.retain(|end| {
                 let occludes =
@@ -342,14 +342,14 @@ impl Builder<'_> {
         landmarks
     }
 
-    /// The nodes at which a search for a centroid ends, nearest first, where it does not reach it.
+    /// Returns the expanded nodes, nearest first, if a search for `node` fails to reach it.
     fn dead_end(&self, node: u32) -> Option<Vec<u32>> {
         // The greedy search finds most, in a third of the time.
         let missed = |beam| Some(self.search(node, beam)).filter(|found| !found.contains(&node));
         missed(2).and_then(|_| missed(CHECK_BEAM))
     }
 
-    /// Links a node that a search misses from the nearest one with room that the search finds.
+    /// Adds an edge to an unreached node from the nearest reached node that has room.
     fn reconnect(&mut self, node: u32) {
         let found = self.search(node, REPAIR_BEAM);
         let has_room = |from: &&u32| self.graph.edges[**from as usize].0.contains(from);

@@ -1,9 +1,9 @@
-//! What is kept of vectors in clusters.
+//! The stored form of an IVF index.
 
 use super::reach::Reach;
 use crate::vector::kernel;
 
-/// What a search knows of a cluster without reading it.
+/// Summary statistics of a cluster, available without reading its codes.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Cluster {
     /// Number of rows, 1 or more.
@@ -15,7 +15,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// The cluster that some rows, `[n, dims]`, make around a centroid.
+    /// Computes the statistics of `rows`, `[n, dims]`, around a centroid.
     pub(super) fn around(centroid: &[f32], rows: &[f32]) -> Self {
         let mut distances = vec![0.0; rows.len() / centroid.len()];
         kernel::active().l2_squared(centroid, rows, &mut distances);
@@ -28,20 +28,20 @@ impl Cluster {
     }
 }
 
-/// Some clusters one after the other, or all of an index.
+/// An encoded index, or a contiguous range of its clusters.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Index {
     /// A centroid for each cluster, `[clusters, padded_dims]`.
     pub centroids: Vec<f32>,
-    /// How many clusters a search has to look into; measured once all parts are joined.
+    /// Calibrated probe counts, measured after all parts are concatenated.
     pub reach: Reach,
-    /// What else is to know of each cluster.
+    /// The statistics of each cluster.
     pub clusters: Vec<Cluster>,
-    /// The row in each slot: cluster after cluster, ascending within one.
+    /// The row in each slot, grouped by cluster and ascending within each.
     pub rows: Vec<u32>,
-    /// Scan blocks; a cluster begins with a block.
+    /// Scan blocks; each cluster starts a new block.
     pub scan: Vec<u8>,
-    /// Row codes, one a slot.
+    /// Row codes, one per slot.
     pub codes: Vec<u8>,
 }
 

@@ -1,7 +1,7 @@
-//! Several indexes as a single one in memory.
+//! The joined index: several indexes combined in memory.
 //!
-//! Each index has a part of the nearest rows, and a search has to look into about as many clusters of each as of a single one. All
-//! rows together, divided into clusters anew, leave a fraction of them to be looked at.
+//! Each index holds only some of the nearest rows, yet needs about as many probes as a single large one. Reclustering all rows
+//! together cuts the scanned rows to a fraction.
 
 use std::sync::Arc;
 
@@ -17,25 +17,25 @@ use super::scan::{ClusterBytes, Matching};
 use super::search::{Candidate, Search, Searched, deviations};
 use crate::vector::rabitq::{CodeQuery, RowCodeBits, Space, decode};
 
-/// Rows that play queries to measure how many clusters a search has to look into. A quarter of them would tell a half or twice as many.
+/// Number of pilot queries that calibrate probe counts. With a quarter as many, results vary by a factor of two.
 const PILOTS: usize = 1_024;
 
-/// Rows for each one that is deleted or filtered out, down to which the pilots stand for a search.
+/// The calibration holds while at most one in this many rows is deleted or filtered out.
 const UNMATCHED_ONE_IN: usize = 100;
 
 /// An index to be joined with others.
 pub trait Source {
     /// The space of its codes.
     fn space(&self) -> &Space;
-    /// Its clusters.
+    /// The cluster metadata.
     fn clusters(&self) -> &Clusters;
     /// The codes of a cluster.
     fn bytes(&self, cluster: usize) -> ClusterBytes<'_>;
-    /// Number of rows that it numbers, those without a vector included.
+    /// Number of rows, including those without a vector.
     fn rows(&self) -> u32;
 }
 
-/// The rows of some indexes in clusters of their own. Their numbers count on from index to index.
+/// The rows of several indexes, reclustered. Global row numbers run consecutively across the indexes.
 #[derive(Debug)]
 pub struct Joint {
     space: Space,
@@ -45,18 +45,18 @@ pub struct Joint {
     /// The number of the row in each slot, `u32` little-endian.
     rows: Vec<u8>,
     slots: Slots,
-    /// The number of the first row of each index, and the end of the last one's.
+    /// The first global row number of each index, followed by the total row count.
     starts: Vec<u32>,
     /// The taper of searches that (nearly) all rows match.
     taper: Taper,
 }
 
 impl Joint {
-    /// Joins indexes of parallel spaces, with `bits` a component, in `space`, one of these; `None` where they have more rows than a
-    /// `u32` counts.
+    /// Joins indexes of parallel spaces in `space`, one of theirs, at `bits` per component. `None` if the row count overflows
+    /// `u32`.
     ///
-    /// Rows go into the clusters that they are `known` to be in; else clusters are trained on all rows.
-    /// Takes memory for another copy of all codes, and 24 bytes a row.
+    /// Reuses the `known` assignment if there is one; otherwise trains clusters on all rows. Allocates another copy of all
+    /// codes, plus 24 bytes per row.
     pub fn new(
         space: &Space,
         bits: RowCodeBits,
@@ -79,7 +79,7 @@ impl Joint {
         Some(Self { slots, ..joint }.measured(None))
     }
 
-    /// Takes over clusters of rows that are numbered from `starts` on; without the slots of the rows.
+    /// Wraps an index whose rows are numbered by `starts`, without a row-to-slot map.
     pub(super) fn of(space: &Space, bits: RowCodeBits, index: Index, starts: Vec<u32>) -> Self {
         let rows = little_endian(&index.rows);
         let clusters = Clusters::new(space, bits, index.centroids, index.clusters, index.reach);
@@ -95,9 +95,9 @@ impl Joint {
         }
     }
 
-    /// Measures how many clusters a search has to look into, by some rows that play queries, and links the centroids.
+    /// Calibrates probe counts with pilot queries and builds the centroid graph.
     ///
-    /// A partial index takes them from the `whole` one: queries need not resemble the rows that a filter leaves.
+    /// A partial index draws its pilots from the `whole` index, since queries need not resemble the matching rows.
     pub(super) fn measured(mut self, whole: Option<&Self>) -> Self {
         let reach = reach(&self, whole.unwrap_or(&self));
         self.taper = whole.map_or(Taper::Gentle, |_| Taper::Steep);
@@ -108,7 +108,7 @@ impl Joint {
         self
     }
 
-    /// The number of the first row of each index, and the end of the last one's.
+    /// The first global row number of each index, followed by the total row count.
     pub(super) fn starts(&self) -> &[u32] {
         &self.starts
     }
@@ -123,7 +123,7 @@ impl Joint {
         &self.clusters
     }
 
-    /// Starts a search for the `wanted` nearest of `matching` rows, of which a share of `missed` may be missed.
+    /// Starts a search for the `wanted` nearest of `matching` rows, at a miss rate of `missed`.
     pub fn search(&self, vector: &[f32], wanted: usize, matching: usize, missed: f64) -> Search {
         let vector = Clusters::query([&*self.clusters].into_iter(), vector);
         let query = CodeQuery::new(&self.space, &vector).for_requantized();
@@ -141,7 +141,7 @@ impl Joint {
         )
     }
 
-    /// Runs a search of this index for the rows that are `matching`; returns also the bytes scanned.
+    /// Runs a search over the `matching` rows; also returns the bytes scanned.
     pub fn scan(&self, mut search: Search, matching: Matching<'_>) -> (Vec<Candidate>, usize) {
         if let Matching::Slots(filter) = matching {
             search.skip_empty_clusters(filter);
@@ -164,7 +164,7 @@ impl Joint {
         }
     }
 
-    /// The centroid that the row in a slot lies around, and its code.
+    /// The centroid and row code of a slot.
     pub(super) fn code(&self, slot: u32) -> (&[f32], &[u8]) {
         let cluster = self.clusters.cluster_of(slot);
         let (codes, row_bytes) = (self.bytes(cluster).codes, self.clusters.row_bytes());
@@ -173,24 +173,24 @@ impl Joint {
         (self.clusters.centroid(cluster), code)
     }
 
-    /// Writes where the row in a slot lies, about: `[padded_dims]`.
+    /// Decodes the approximate vector of a slot into `out`, `[padded_dims]`.
     pub(super) fn read(&self, slot: u32, out: &mut [f32]) {
         let (centroid, code) = self.code(slot);
         decode(code, out);
         out.iter_mut().zip(centroid).for_each(|(x, c)| *x += c);
     }
 
-    /// The slot of each row, by its number; none of a partial index.
+    /// The row-to-slot map; empty in a partial index.
     pub fn slots(&self) -> &Slots {
         &self.slots
     }
 
-    /// The number of a row of an index.
+    /// Maps an index and a local row to a global row number.
     pub fn number(&self, index: usize, row: u32) -> u32 {
         self.starts[index] + row
     }
 
-    /// The index that a row is of, and the row there.
+    /// Maps a global row number to its index and local row.
     pub fn row(&self, number: u32) -> (usize, u32) {
         let index = self.starts.partition_point(|start| *start <= number) - 1;
         (index, number - self.starts[index])
@@ -210,7 +210,7 @@ impl Joint {
         .chain(clusters.graph().map(|graph| graph.codes()))
     }
 
-    /// The bytes it takes in memory, about.
+    /// Approximate memory usage in bytes.
     pub fn memory_bytes(&self) -> u64 {
         let codes = self.scan.len() + self.codes.len() + self.rows.len();
         (codes + self.clusters.memory_bytes()) as u64 + self.slots.bytes()
@@ -239,7 +239,7 @@ fn little_endian(rows: &[u32]) -> Vec<u8> {
     rows.iter().flat_map(|row| row.to_le_bytes()).collect()
 }
 
-/// Measures how many clusters a search has to look into.
+/// Calibrates the probe counts of `joint` with pilots drawn from `queries`.
 fn reach(joint: &Joint, queries: &Joint) -> Reach {
     const CLUSTERS: usize = 1_024;
     let clusters = joint.clusters();

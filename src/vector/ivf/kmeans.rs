@@ -1,13 +1,13 @@
-//! K-means by Lloyd's iterations, with clusters that stay of use: none nearly empty while another bursts.
+//! K-means (Lloyd's algorithm), with reseeding of nearly empty clusters.
 
 use super::chance::Chance;
 use super::nearest::{Points, smallest};
 use crate::vector::kernel::norm_squared;
 
-/// A cluster with less than this part of the mean number of rows is moved into another.
+/// A cluster this many times smaller than average is reseeded.
 const TINY_PART: usize = 16;
 
-/// Centroids on their way: rows, and what they are assigned to.
+/// The state of a k-means run.
 #[derive(Debug)]
 pub(super) struct Lloyd<'a> {
     /// `[n, dims]`
@@ -21,7 +21,7 @@ pub(super) struct Lloyd<'a> {
 }
 
 impl<'a> Lloyd<'a> {
-    /// Starts from `count` of the rows, or all of them where there are fewer.
+    /// Seeds the centroids with up to `count` of the rows.
     pub(super) fn start(rows: &'a [f32], dims: usize, count: usize, seed: u64) -> Self {
         let n_rows = rows.len() / dims;
         let mut chance = Chance::new(seed);
@@ -50,7 +50,7 @@ impl<'a> Lloyd<'a> {
         });
     }
 
-    /// Moves each centroid to the mean of its rows, and those with hardly any to where they are of use.
+    /// Moves each centroid to the mean of its rows and reseeds nearly empty clusters.
     pub(super) fn recentre(&mut self) {
         let dims = self.dims;
         let mut groups = vec![Group::default(); self.clusters()];
@@ -73,7 +73,7 @@ impl<'a> Lloyd<'a> {
         self.move_tiny(groups);
     }
 
-    /// Moves centroids of tiny clusters to rows of those whose rows lie farthest from theirs, all taken together.
+    /// Reseeds tiny clusters inside those with the largest total squared error.
     fn move_tiny(&mut self, mut groups: Vec<Group>) {
         let n_rows = self.nearest.len();
         let least = n_rows / groups.len() / TINY_PART;
@@ -83,7 +83,7 @@ impl<'a> Lloyd<'a> {
             }
             let by_error = |a: &usize, b: &usize| groups[*a].error.total_cmp(&groups[*b].error);
             let widest = (0..groups.len()).max_by(by_error).unwrap_or(tiny);
-            // Any row of it, searched from a random place on.
+            // Pick any member, searching from a random offset.
             let start = self.chance.below(n_rows);
             let is_member = |row_idx: &usize| self.nearest[*row_idx] as usize == widest;
             let member = (start..n_rows).chain(0..start).find(is_member);
@@ -102,18 +102,18 @@ impl<'a> Lloyd<'a> {
     }
 }
 
-/// The rows of a cluster in numbers.
+/// Per-cluster statistics.
 #[derive(Debug, Clone, Copy, Default)]
 struct Group {
     rows: usize,
-    /// The sum of their squared distances from the centroid.
+    /// The sum of squared distances from the centroid.
     error: f32,
 }
 
 /// Iterations after which centroids hardly move.
 pub(super) const ITERATIONS: usize = 8;
 
-/// Finds `count` centroids of `rows` comparing every row with every centroid, fewer where there are fewer rows.
+/// Trains `count` centroids, at most one per row, by exhaustive comparison.
 pub(super) fn centroids(
     rows: &[f32],
     dims: usize,
@@ -129,7 +129,7 @@ pub(super) fn centroids(
     lloyd.centroids
 }
 
-/// The mean of some rows, of which there is one at least.
+/// The mean of `rows`, which must not be empty.
 pub(super) fn mean(rows: &[f32], dims: usize) -> Vec<f32> {
     let mut mean = vec![0.0; dims];
     for row in rows.chunks_exact(dims) {
@@ -139,7 +139,7 @@ pub(super) fn mean(rows: &[f32], dims: usize) -> Vec<f32> {
     mean
 }
 
-/// Some of many rows.
+/// Iterates over the `chosen` rows.
 pub(super) fn chosen_rows<'a>(
     rows: &'a [f32],
     dims: usize,

@@ -1,10 +1,10 @@
-//! Vectors in clusters, so that a query looks at the near ones only (an inverted file, IVF).
+//! The inverted file (IVF) index: vectors are clustered so that a query probes only nearby clusters.
 //!
-//! Owns: finding clusters, encoding rows cluster by cluster, choosing clusters and looking through them.
+//! Owns: clustering, encoding rows by cluster, selecting and scanning clusters.
 //! Must not know: files, caches, threads, documents; bytes of clusters are handed in. Read first:
 //! [`build`](mod@build), then [`Search`].
 //!
-//! An index numbers *slots*, cluster after cluster, and lists the row in each: rows keep their own order.
+//! An index numbers *slots* in cluster order and records the row in each, so rows keep their own order.
 
 mod assignment;
 pub mod build;

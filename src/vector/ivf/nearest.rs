@@ -1,9 +1,9 @@
-//! Which of some points lies nearest to each of many rows.
+//! Batched nearest-point search.
 
 use super::cutoff::{SortKey, ordered};
 use crate::vector::kernel::{self, Panels};
 
-/// Rows compared at once: with a few thousand points their products stay in the second-level cache.
+/// Rows per tile, sized so that their products with a few thousand points stay in the L2 cache.
 const TILE_ROWS: usize = 24;
 
 /// Points that many rows are compared with.
@@ -27,8 +27,8 @@ impl Points {
         self.half_norms.len()
     }
 
-    /// Calls `each` with every row's number and its distances to all points: half the squared ones, less half the
-    /// row's squared norm, which orders points alike and spares a pass. `tile` is scratch.
+    /// Calls `each` with every row's number and its distances to all points. A distance is half the squared distance minus half
+    /// the row's squared norm, which preserves the order and saves a pass. `tile` is scratch space.
     pub(super) fn compare<'a>(
         &self,
         mut rows: impl Iterator<Item = &'a [f32]>,
@@ -62,7 +62,7 @@ fn half_norm(point: &[f32]) -> f32 {
     kernel::norm_squared(point) / 2.0
 }
 
-/// The smallest of some distances and its place, the first of equals.
+/// The position and value of the smallest distance; the first wins a tie.
 pub(super) fn smallest(distances: &[f32]) -> (usize, f32) {
     // A minimum of integers is vectorized, and has no branch to mispredict.
     kernel::vectorized(
@@ -83,7 +83,7 @@ pub(super) fn smallest(distances: &[f32]) -> (usize, f32) {
     )
 }
 
-/// The places of the `most` smallest distances, all where there are no more, in no order. `order` is scratch.
+/// The positions of up to `most` smallest distances, unordered. `order` is scratch space.
 pub(super) fn few_nearest<'a>(
     distances: &[f32],
     most: usize,

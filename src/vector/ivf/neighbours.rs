@@ -1,7 +1,7 @@
 //! Lloyd's iterations that compare a row only with the neighbours of its cluster.
 //!
-//! A row that leaves its cluster moves to one nearby, so that a few dozen comparisons do for thousands of
-//! clusters; the error never grows from one iteration to the next.
+//! Rows only move to nearby clusters, so a few dozen comparisons suffice for thousands of clusters. The error never grows
+//! between iterations.
 
 use super::kmeans::{Lloyd, chosen_rows};
 use super::nearest::{Points, few_nearest, smallest};
@@ -9,7 +9,7 @@ use super::nearest::{Points, few_nearest, smallest};
 /// Clusters that a row is compared with, its own among them.
 const NEIGHBOURS: usize = 32;
 
-/// The nearest clusters of each cluster, itself first or among equals: `[clusters, width]`.
+/// The nearest clusters of each cluster, including itself unless it loses a tie: `[clusters, width]`.
 #[derive(Debug)]
 pub(super) struct Neighbours {
     width: usize,
@@ -37,7 +37,7 @@ impl Neighbours {
         &self.places[cluster * self.width..(cluster + 1) * self.width]
     }
 
-    /// Assigns each row anew, to the nearest of the neighbours of its cluster.
+    /// Reassigns each row to the nearest neighbour of its cluster.
     pub(super) fn reassign(&self, lloyd: &mut Lloyd) {
         let dims = lloyd.dims;
         let mut tile = Vec::new();

@@ -1,16 +1,15 @@
-//! Vectors so much longer than others that they would set the scale of all.
+//! Outliers: vectors long enough to dominate the quantization scale.
 //!
-//! A mean, a centroid and a radius belong to many rows. One sentinel value or broken embedding among them would move
-//! them so far that codes tell nothing of the other rows. Outliers are left out of means, and have clusters of their own.
+//! Many rows share a mean, a centroid and a radius. One sentinel value or broken embedding would skew these enough to make the
+//! other rows' codes useless. Outliers are excluded from means and get their own clusters.
 
 use super::kmeans;
 use crate::vector::kernel::norm_squared;
 
-/// Times the length of ordinary vectors from which on a vector is an outlier.
+/// An outlier is more than this many times as long as an ordinary vector.
 const RATIO: f32 = 8.0;
 
-/// The squared length beyond which vectors are outliers, by the squared lengths of some: `share` of these are no longer
-/// than what counts as ordinary. Infinite where there are none.
+/// The outlier threshold as a squared norm, taking the `share` quantile of `squares` as ordinary. Infinite for empty input.
 pub(super) fn limit(mut squares: Vec<f32>, share: f64) -> f32 {
     let Some(last) = squares.len().checked_sub(1) else {
         return f32::INFINITY;
@@ -20,15 +19,15 @@ pub(super) fn limit(mut squares: Vec<f32>, share: f64) -> f32 {
     *ordinary * RATIO * RATIO
 }
 
-/// Squared lengths of some rows, `[n, dims]`.
+/// Squared norms of `rows`, `[n, dims]`.
 pub(super) fn squared_lengths(rows: &[f32], dims: usize) -> impl Iterator<Item = f32> {
     let rows = rows.chunks_exact(dims);
     rows.map(norm_squared)
 }
 
-/// The mean of some rows, of which there is one at least, without the outliers among them.
+/// The mean of `rows`, excluding outliers. `rows` must not be empty.
 pub(super) fn mean(rows: &[f32], dims: usize) -> Vec<f32> {
-    // By the shortest: a mean near them is exact enough for long rows, and one near long rows is not for them.
+    // Use a low quantile: a mean near the short rows is accurate enough for long rows, but not vice versa.
     const SHARE: f64 = 0.1;
     let squares: Vec<f32> = squared_lengths(rows, dims).collect();
     let limit = limit(squares.clone(), SHARE);

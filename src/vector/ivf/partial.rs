@@ -1,4 +1,4 @@
-//! A partial index: of the rows that a filter leaves. Among the codes of all rows each of these waits for memory by itself.
+//! A partial index over the rows that match a filter. In the full index, each match costs a cache miss.
 
 use super::clusters::Place;
 use super::coded::{Coded, coded_around};
@@ -9,13 +9,14 @@ use super::reach::Reach;
 use super::recluster::{ROWS_MANY, recluster};
 use crate::vector::rabitq::encode_coded;
 
-/// Rows of a cluster. Neighbours are numbered together, so that those with consecutive slots make one.
+/// Rows per cluster. Neighbours have adjacent slots, so a run of consecutive matches forms a cluster.
 const CLUSTER_ROWS: usize = 128;
 
 impl Joint {
-    /// Makes an index of the rows in some places, which keep their numbers; it has no slots of rows.
+    /// Builds an index of the given rows, which keep their numbers. It has no row-to-slot map.
     ///
-    /// Few rows are all scanned by a search, and take a microsecond each to index. Many get clusters of their own, in ten times as long.
+    /// A small index takes a microsecond per row to build and is scanned in full. A large one is reclustered, at ten times the
+    /// cost.
     pub fn partial(&self, places: &mut [Place]) -> Self {
         let (dims, bits) = (self.space().padded_dims(), self.clusters().bits());
         let mut index = Index::default();

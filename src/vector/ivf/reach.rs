@@ -1,8 +1,7 @@
-//! How far the neighbours of a vector are spread over clusters.
+//! Calibration of the number of clusters to probe.
 //!
-//! Some rows play queries, and each looks through the whole index. In which clusters their nearest rows turn up,
-//! counted from the nearest cluster, tells how many of them a search has to look into: a handful for data in
-//! clumps, most of them for noise.
+//! Sampled rows serve as *pilot* queries against the whole index. The ranks of the clusters that hold their nearest neighbours
+//! determine how many a search must probe: a handful for clumped data, most for noise.
 
 use std::sync::Arc;
 
@@ -16,13 +15,13 @@ use super::search::{Candidate, MISSED, Search, Searched};
 use super::stop::StopRule;
 use crate::vector::rabitq::{CodeQuery, RowCodeBits, Space};
 
-/// Rows that play queries.
+/// Number of pilot queries.
 const PILOTS: usize = 256;
-/// Numbers of neighbours that are measured; between and beyond them clusters grow by a power.
+/// Calibrated neighbour counts; other counts follow a power law.
 const NEIGHBOURS: [usize; 2] = [10, 100];
-/// Shares of neighbours missed that are measured: a half, a quarter and so on.
+/// Number of calibrated miss rates: 1/2, 1/4 and so on.
 const HALVINGS: usize = 8;
-/// The place of the share that is missed where nobody says otherwise: a sixty-fourth.
+/// Position of the default miss rate, 1/64.
 const TOLD: usize = 5;
 
 /// For each of [`NEIGHBOURS`]: the rank and the margin of the cluster that each neighbour was found in.
@@ -31,7 +30,7 @@ type Sightings = [Vec<(u32, f32)>; 2];
 /// The weight of a cluster's rank in a [`StopRule`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Taper {
-    /// For filters that the pilots did not have: these may need any number of clusters.
+    /// For filtered searches, which the pilots do not represent and which may need any number of clusters.
     Flat,
     /// For all rows. A steeper taper saves little more, at the cost of the hardest queries.
     Gentle,
@@ -52,12 +51,12 @@ impl Taper {
     }
 }
 
-/// Clusters to look into for a number of neighbours and a share of them that may be missed.
+/// Probe counts by neighbour count and miss rate.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
 pub struct Reach {
-    /// For 10 neighbours and for 100: how many clusters miss a half of them, a quarter and so on.
+    /// Probe counts for 10 and 100 neighbours, at miss rates of 1/2, 1/4 and so on.
     pub clusters: [[u32; HALVINGS]; 2],
-    /// The margins for the same; they are not stored.
+    /// The corresponding margins; not persisted.
     margins: Option<[Margins; 2]>,
 }
 
@@ -66,14 +65,14 @@ pub struct Reach {
 struct Margins {
     /// The taper at a weight of 1.
     unit: f32,
-    /// For each [`Taper`]: the margins that miss a half of the neighbours, a quarter and so on.
+    /// For each [`Taper`]: the margins at miss rates of 1/2, 1/4 and so on.
     by_taper: [[f32; HALVINGS]; Taper::ALL.len()],
 }
 
 impl Reach {
-    /// Measures it on a whole index; `read` writes the `dims` components of a row.
+    /// Calibrates a complete index; `read` writes the `dims` components of a row.
     ///
-    /// Takes the time of 256 scans of the index at most, and 8 bytes a row.
+    /// Costs at most 256 scans of the index, and 8 bytes per row.
     pub fn measure(
         space: &Space,
         bits: RowCodeBits,
@@ -108,9 +107,9 @@ impl Reach {
         Self::by_pilots(&clusters, bytes, clusters.len(), &pilots, parts, query)
     }
 
-    /// Has searches look into all of some clusters.
+    /// A reach that probes every cluster.
     pub(super) fn all(clusters: usize) -> Self {
-        // An index has fewer clusters than a u32 counts.
+        // The cluster count fits in a u32.
         let clusters = [[clusters as u32; HALVINGS]; 2];
         Self {
             clusters,
@@ -118,8 +117,8 @@ impl Reach {
         }
     }
 
-    /// Measures it by some rows, and the queries that `query` makes of them. Each looks into the `few` nearest clusters, and into more
-    /// where those do not tell: most data takes few, and to look into all would take longer than all else.
+    /// Calibrates with the queries that `query` builds from `pilots`. Each probes the `few` nearest clusters, and more if that
+    /// is inconclusive: most data needs few, and probing all would dominate the build time.
     pub(super) fn by_pilots<'a>(
         clusters: &Arc<Clusters>,
         bytes: impl Fn(usize) -> ClusterBytes<'a> + Sync,
@@ -146,7 +145,7 @@ impl Reach {
         }
     }
 
-    /// Finds the neighbours of some rows by their queries, each of which looks into the `most` nearest clusters.
+    /// Finds the neighbours of each pilot by probing its `most` nearest clusters.
     fn sightings<'a>(
         clusters: &Arc<Clusters>,
         bytes: impl Fn(usize) -> ClusterBytes<'a>,
@@ -218,14 +217,14 @@ impl Reach {
         }
     }
 
-    /// Whether as many clusters as were looked into are enough to tell.
+    /// Whether probing `most` clusters was conclusive.
     fn is_within(&self, most: usize) -> bool {
         self.clusters
             .iter()
             .all(|clusters| 2 * clusters[TOLD] as usize <= most)
     }
 
-    /// How many clusters to look into for `neighbours` rows, of which a share of `missed` may be missed.
+    /// The number of clusters to probe for `neighbours` rows at a miss rate of `missed`.
     pub(super) fn clusters(&self, neighbours: f64, missed: f64) -> usize {
         self.rank(neighbours, missed).ceil() as usize
     }
@@ -237,8 +236,8 @@ impl Reach {
         between_neighbours(logarithms, neighbours).exp()
     }
 
-    /// The stop rule that finds `neighbours` rows, but for a share of `missed`. `None` where it was not measured, as for more
-    /// neighbours than a hundred: they may be of another clump.
+    /// The stop rule for `neighbours` rows at a miss rate of `missed`. `None` if uncalibrated, as for more than 100 neighbours,
+    /// which may lie in another clump.
     pub(super) fn stop_rule(
         &self,
         neighbours: f64,
@@ -266,7 +265,7 @@ impl Reach {
     }
 }
 
-/// The range from the median of some values to their 97th percentile.
+/// The range from the median to the 97th percentile.
 fn upper_range(values: impl Iterator<Item = f32>) -> f32 {
     let mut values: Vec<f32> = values.collect();
     let n = values.len();
@@ -283,20 +282,20 @@ fn largest(values: &mut [f32], skipped: usize) -> f32 {
     })
 }
 
-/// The value for a share that may be missed, of those for a half, a quarter and so on.
+/// Interpolates between the values for the calibrated miss rates.
 fn between_shares(values: [f64; HALVINGS], missed: f64) -> f64 {
     let halvings = -missed.log2() - 1.0;
     let at = (halvings.max(0.0) as usize).min(HALVINGS - 2);
     values[at] + (halvings - at as f64) * (values[at + 1] - values[at])
 }
 
-/// The value for a number of neighbours, of those for each of [`NEIGHBOURS`].
+/// Interpolates between the values for [`NEIGHBOURS`].
 fn between_neighbours([few, many]: [f64; 2], neighbours: f64) -> f64 {
     let [low, high] = NEIGHBOURS.map(|neighbours| (neighbours as f64).ln());
     few + (neighbours.ln() - low) / (high - low) * (many - few)
 }
 
-/// The rank that `missed` of the neighbours seen are beyond.
+/// The cluster rank beyond which `missed` of the observed neighbours lie.
 fn rank_beyond(seen: &mut [(u32, f32)], missed: usize) -> u32 {
     let Some(last) = seen.len().checked_sub(missed.max(1)) else {
         return 1;
@@ -304,7 +303,7 @@ fn rank_beyond(seen: &mut [(u32, f32)], missed: usize) -> u32 {
     seen.select_nth_unstable_by_key(last, |(rank, _)| *rank).1.0
 }
 
-/// The margin by which a search in memory misses as many of them, where it looks into so many clusters on average.
+/// The margin at which an in-memory search misses `missed` neighbours, given an average of `clusters` probes.
 fn margin_beyond(seen: &[(u32, f32)], missed: usize, clusters: u32, taper: f32) -> f32 {
     let clusters = clusters as usize;
     let (least, most) = (fewest_in_memory(clusters), most_in_memory(clusters));
@@ -318,14 +317,14 @@ fn margin_beyond(seen: &[(u32, f32)], missed: usize, clusters: u32, taper: f32) 
     largest(&mut margins.collect::<Vec<_>>(), missed)
 }
 
-/// The clusters that a search in memory looks into at least, where `clusters` are enough on average.
+/// Minimum probes of an in-memory search, if `clusters` suffice on average.
 pub(super) fn fewest_in_memory(clusters: usize) -> usize {
     const LEAST: usize = 4;
     const MOST: usize = 16;
     clusters.div_ceil(4).clamp(LEAST, MOST)
 }
 
-/// The clusters that it looks into at most: a few queries between clumps need many.
+/// Maximum probes of an in-memory search; the rare query between clumps needs many.
 pub(super) fn most_in_memory(clusters: usize) -> usize {
     6 * clusters
 }

@@ -1,7 +1,7 @@
-//! Clustering anew: the rows of several indexes, known by their codes, become one index of finer clusters.
+//! Reclustering: merges the quantized rows of several indexes into one index with finer clusters.
 //!
-//! K-means of k-means: all rows are divided into branches, and those of each branch into clusters. Rows at the border of a branch
-//! are then nearer to clusters of another, so that all rows are assigned again, five times.
+//! Hierarchical k-means splits the rows into branches, then each branch into clusters. Rows near a branch boundary may be
+//! closer to a cluster of another branch, so all rows are then reassigned five times.
 
 use super::assignment::Assignment;
 use super::build;
@@ -14,41 +14,41 @@ use super::nearest::{Points, few_nearest, smallest};
 use super::tree::Tree;
 use crate::vector::rabitq::{BLOCK_ROWS, RowCodeBits, encode_coded};
 
-/// Mean rows of a cluster: nearly all then fit one scan block.
+/// Mean rows per cluster, so that nearly every cluster fits one scan block.
 const CLUSTER_ROWS: usize = 40;
-/// The same below [`ROWS_MANY`] rows, where searches scan a large part of all clusters and gain more by full blocks.
+/// Mean rows per cluster below [`ROWS_MANY`] rows, where searches scan much of the index and benefit from full blocks.
 const CLUSTER_ROWS_FEW: usize = 128;
 pub(super) const ROWS_MANY: usize = 1 << 15;
-/// Most clusters, but for those of outliers: all are compared with each other.
+/// Maximum cluster count, excluding outliers; the cost is quadratic in it.
 const CLUSTERS_MAX: usize = 1 << 16;
-/// Iterations that divide the rows of a branch.
+/// K-means iterations within a branch.
 const BRANCH_ITERATIONS: usize = 4;
-/// Bytes of vectors that are divided at once, at most.
+/// Maximum bytes of vectors per k-means run.
 const DIVIDED_BYTES_MAX: usize = 16 << 20;
-/// Centroids that a row is compared with once it has a cluster: those nearest to that cluster's. Each number serves two iterations.
+/// Number of neighbouring centroids considered when reassigning a row. Each value serves two iterations.
 const NEAR: [usize; 2] = [128, 64];
-/// Iterations that group centroids.
+/// K-means iterations for grouping centroids.
 const ITERATIONS: usize = 3;
-/// Centroids that a group is to have.
+/// Target centroids per group.
 const GROUP: usize = 48;
-/// Centroids that are compared with the means of all groups, at most.
+/// Maximum number of centroids grouped in one pass.
 const GROUPED_AT_ONCE: usize = 1 << 15;
-/// Rows that are read at once.
+/// Rows decoded per batch.
 const ROWS_AT_ONCE: usize = 4_096;
 
-/// Clusters under way.
+/// A clustering in progress.
 struct Clustering<'a, S> {
     rows: &'a Coded<'a, S>,
     /// `[n, dims]`
     centroids: Vec<f32>,
-    /// The rows of each, and the sum of these, `[n, dims]`.
+    /// The rows of each cluster, and their vector sums, `[n, dims]`.
     members: Vec<Vec<u32>>,
     sums: Vec<f32>,
 }
 
-/// Divides all rows into clusters anew, those nearby one after the other.
+/// Reclusters all rows, storing nearby clusters next to each other.
 ///
-/// Takes memory for 8 bytes a row, a sample of the rows and a few copies of the centroids beside the result.
+/// Working memory: 8 bytes per row, a sample of the rows and a few copies of the centroids.
 pub(super) fn recluster(rows: &Coded<'_, impl Source>, bits: RowCodeBits) -> Index {
     if rows.len() == 0 {
         return Index::default();
@@ -89,7 +89,7 @@ pub(super) fn recluster(rows: &Coded<'_, impl Source>, bits: RowCodeBits) -> Ind
     clustering.encode(bits, order)
 }
 
-/// Rows that a cluster is to have of so many.
+/// Target cluster size for an index of `rows` rows.
 pub(super) fn cluster_rows(rows: usize) -> usize {
     let wanted = match rows >= ROWS_MANY {
         true => CLUSTER_ROWS,
@@ -98,7 +98,7 @@ pub(super) fn cluster_rows(rows: usize) -> usize {
     wanted.max(rows.div_ceil(CLUSTERS_MAX))
 }
 
-/// Puts all rows into the clusters that they were assigned to, and those of which none is known into the nearest.
+/// Builds an index from an existing assignment; unassigned rows go to the nearest cluster.
 pub(super) fn assigned(
     rows: &Coded<'_, impl Source>,
     bits: RowCodeBits,
@@ -128,12 +128,12 @@ pub(super) fn assigned(
         });
     }
     clustering.members = members;
-    // They lie in the order in which they were encoded.
+    // The centroids are already in encoding order.
     let order: Vec<u32> = (0..clustering.members.len() as u32).collect();
     clustering.encode(bits, order)
 }
 
-/// Finds a centroid for each `cluster_rows` of some rows, `[n, dims]`, in each branch by itself.
+/// Trains centroids, `[n, dims]`, branch by branch: one per `cluster_rows` of the `chosen` rows.
 fn centroids(
     rows: &Coded<'_, impl Source>,
     chosen: &[u32],
@@ -149,7 +149,7 @@ fn centroids(
     let most = DIVIDED_BYTES_MAX / (4 * dims);
     let (mut centroids, mut vectors) = (Vec::new(), Vec::new());
     for members in members {
-        // Of a large branch each part has rows from everywhere.
+        // Stride through a large branch, so that each part is representative.
         let parts = members.len().div_ceil(most);
         for part in 0..parts {
             let part: Vec<u32> = members.iter().skip(part).step_by(parts).copied().collect();
@@ -162,7 +162,7 @@ fn centroids(
     centroids
 }
 
-/// Assigns some rows to the clusters of a tree: calls `each` with the cluster, the row and its vector.
+/// Assigns the `chosen` rows to the clusters of a tree, calling `each` with the cluster, the row and its vector.
 fn assign(
     rows: &Coded<'_, impl Source>,
     chosen: &[u32],
@@ -182,7 +182,7 @@ fn assign(
 }
 
 impl<S: Source> Clustering<'_, S> {
-    /// Gives each of some rows to the nearest centroid.
+    /// Assigns each row to the nearest centroid.
     fn assign(&mut self, rows: &[u32]) {
         let tree = Tree::over(&self.centroids, self.rows.dims, 0);
         self.centroids = tree.centroids().to_vec();
@@ -192,7 +192,7 @@ impl<S: Source> Clustering<'_, S> {
         });
     }
 
-    /// Gives each row to the nearest of the centroids near its cluster.
+    /// Reassigns each row to the nearest of its cluster's neighbouring centroids.
     fn reassign(&mut self, near: &[Vec<u32>]) {
         let dims = self.rows.dims;
         let members = self.clear();
@@ -209,7 +209,7 @@ impl<S: Source> Clustering<'_, S> {
         }
     }
 
-    /// Takes the rows out of all clusters.
+    /// Empties all clusters and returns their members.
     fn clear(&mut self) -> Vec<Vec<u32>> {
         self.sums = vec![0.0; self.centroids.len()];
         let none = vec![Vec::new(); self.centroids.len() / self.rows.dims];
@@ -222,12 +222,12 @@ impl<S: Source> Clustering<'_, S> {
         sum.iter_mut().zip(vector).for_each(|(sum, x)| *sum += x);
     }
 
-    /// Moves each centroid to the mean of its rows. Rows are to be assigned again: for many another one is the nearest then.
+    /// Moves each centroid to the mean of its rows. Rows must be reassigned afterwards, as many change their nearest centroid.
     fn recentre(&mut self) {
         let dims = self.rows.dims;
         let sums = self.sums.chunks_exact(dims).zip(&self.members);
         for (centroid, (sum, rows)) in self.centroids.chunks_exact_mut(dims).zip(sums) {
-            // One that no row is nearest to stays: it may get some again.
+            // An empty cluster keeps its centroid and may gain rows later.
             if !rows.is_empty() {
                 let share = 1.0 / rows.len() as f32;
                 let components = centroid.iter_mut().zip(sum);
@@ -248,14 +248,14 @@ impl<S: Source> Clustering<'_, S> {
         near
     }
 
-    /// Encodes the clusters, neighbours one after the other.
+    /// Encodes the clusters in `order`, which keeps neighbours adjacent.
     fn encode(&self, bits: RowCodeBits, order: Vec<u32>) -> Index {
         let dims = self.rows.dims;
         let mut index = Index::default();
         let (mut placed, mut coded) = (Vec::new(), Vec::new());
         for at in order {
             let centroid = &self.centroids[at as usize * dims..][..dims];
-            // Equal rows stay together however they are divided; then their number decides.
+            // K-means cannot separate identical rows, so split them by count.
             for rows in self.members[at as usize].chunks(CLUSTER_ROWS_MAX) {
                 placed.resize(rows.len() * dims, 0.0);
                 let of_rows = rows.iter().zip(placed.chunks_exact_mut(dims));
@@ -273,7 +273,7 @@ impl<S: Source> Clustering<'_, S> {
     }
 }
 
-/// Divides centroids, `[n, dims]`, into groups of at most a scan block, each of which lies together.
+/// Partitions centroids, `[n, dims]`, into compact groups of at most one scan block.
 fn groups(centroids: &[f32], dims: usize) -> Vec<Vec<u32>> {
     let all: Vec<u32> = (0..(centroids.len() / dims) as u32).collect();
     let (mut groups, mut open) = (Vec::new(), vec![all]);
@@ -297,7 +297,7 @@ fn groups(centroids: &[f32], dims: usize) -> Vec<Vec<u32>> {
         });
         parts.retain(|part| !part.is_empty());
         match parts.len() {
-            // Equal ones stay together however they are divided; then their number decides.
+            // K-means cannot separate identical centroids, so split them by count.
             1 => groups.extend(members.chunks(BLOCK_ROWS).map(<[u32]>::to_vec)),
             _ => open.extend(parts),
         }

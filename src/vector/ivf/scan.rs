@@ -12,47 +12,47 @@ use super::slot_filter::SlotFilter;
 use crate::vector::kernel::prefetch;
 use crate::vector::rabitq::{BLOCK_ROWS, CodeQuery, Estimate, scan_bytes};
 
-/// Rows that are refined at once.
+/// Rows refined per batch.
 const BATCH_ROWS: usize = 16;
 /// Bytes of scan codes that are prefetched for a cluster; the processor's own prefetcher follows longer ones.
 const PREFETCHED_BYTES: usize = 3 << 10;
-/// Most matches of a block that are refined without a scan: their row codes are fewer bytes than its scan codes.
+/// Maximum matches per block to refine without a scan: their row codes are smaller than the block's scan codes.
 const PICKED_MAX: u32 = 4;
-/// Sampling interval of rows that a filter rejects: their number among the nearest tells how far the search has to go.
+/// Sampling interval for rows that the filter rejects. Their count among the nearest determines how far to search.
 const SAMPLED: usize = 8;
 
-/// The bytes of one cluster, as an index has them.
+/// The encoded data of one cluster.
 #[derive(Debug, Clone, Copy)]
 pub struct ClusterBytes<'a> {
     /// The row in each slot, `u32` little-endian.
     pub rows: &'a [u8],
     /// Scan blocks.
     pub scan: &'a [u8],
-    /// Row codes, one a slot.
+    /// Row codes, one per slot.
     pub codes: &'a [u8],
 }
 
 impl ClusterBytes<'_> {
-    /// Prefetches the first scan codes. Clusters lie apart, and to wait for one takes as long as to scan it.
+    /// Prefetches the first scan codes. Clusters are scattered, and a cache miss costs as much as the scan.
     #[inline]
     pub fn prefetch(scan: &[u8]) {
         prefetch(&scan[..scan.len().min(PREFETCHED_BYTES)]);
     }
 }
 
-/// The rows that a scan may find.
+/// The row filter of a scan.
 #[derive(Clone, Copy)]
 pub enum Matching<'a> {
     /// Every row.
     All,
-    /// Rows whose number passes a test.
+    /// Rows whose number satisfies a predicate.
     Rows(&'a dyn Fn(u32) -> bool),
-    /// Rows in some slots.
+    /// Rows whose slot is set in a bitmap.
     Slots(&'a SlotFilter),
 }
 
 impl<'a> Matching<'a> {
-    /// The filter, where it leaves so few of some slots that their scan codes are not read.
+    /// Returns the filter if it matches so few of `slots` that their scan codes can be skipped.
     #[inline]
     pub(super) fn sparse_in(self, slots: &Range<usize>) -> Option<&'a SlotFilter> {
         let Self::Slots(filter) = self else {
@@ -79,7 +79,7 @@ pub(super) struct Results {
     pub(super) shortlist: Shortlist,
     /// Rows that scan codes selected and the filter rejected.
     n_rejected: usize,
-    /// A sample of rejected rows: the distance of each, and the number of rows that it stands for.
+    /// A sample of rejected rows: the distance and sampling weight of each.
     rejected: Vec<(f32, u32)>,
 }
 
@@ -92,7 +92,7 @@ impl Results {
         }
     }
 
-    /// Estimates how many rejected rows are nearer than the farthest of the nearest matches.
+    /// Estimates how many rejected rows are nearer than the k-th nearest match.
     pub(super) fn nearer_rejected(&self) -> usize {
         let threshold = self.shortlist.threshold();
         let nearer = self
@@ -103,17 +103,17 @@ impl Results {
     }
 }
 
-/// A row that waits to be refined.
+/// A row queued for refinement.
 #[derive(Clone, Copy)]
 struct QueuedRow<'a> {
     row: &'a [u8; 4],
     code: &'a [u8],
     centroid_distance: f32,
-    /// Rejected rows that it is a sample of; 0 for a match.
+    /// Sampling weight of a rejected row; 0 for a match.
     stands_for: u32,
 }
 
-/// A scan of some clusters of one index.
+/// A scan over clusters of one index.
 pub(super) struct Scan<'a> {
     query: &'a CodeQuery,
     index: u32,
@@ -142,7 +142,7 @@ impl<'a> Scan<'a> {
         self.results.shortlist.threshold()
     }
 
-    /// Scans the cluster in some slots; returns the bytes of codes that it read, about.
+    /// Scans the cluster at `slots`; returns the approximate bytes read.
     #[inline]
     pub(super) fn cluster(
         &mut self,
@@ -196,7 +196,7 @@ impl<'a> Scan<'a> {
         filter: &SlotFilter,
     ) -> usize {
         let waiting = self.queue.len();
-        // One row of each cluster stands for all of them, wherever it lies.
+        // Sample one arbitrary row to represent the whole cluster.
         self.enqueue(
             near,
             bytes,

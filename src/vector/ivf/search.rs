@@ -1,4 +1,4 @@
-//! A search through the clusters of some indexes.
+//! Approximate nearest-neighbour search over one or more indexes.
 
 use std::sync::Arc;
 
@@ -12,45 +12,43 @@ use super::stop::StopRule;
 use crate::vector::kernel;
 use crate::vector::rabitq::CodeQuery;
 
-/// The share of the nearest rows that may be missed, where nobody says otherwise.
+/// The default miss rate (1 - recall).
 pub const MISSED: f64 = 0.02;
 
-/// Standard deviations that a row's distance is allowed below its estimate, so that codes lose few of the rows that may be
-/// missed.
+/// The error bound for estimated distances, in standard deviations, at which quantization uses little of the miss budget.
 ///
-/// The farthest of the nearest rows is lost with twice the chance that rows are to have, or less; nearer ones hardly ever.
+/// The k-th nearest row is lost with at most twice the miss rate; nearer rows almost never.
 pub fn deviations(missed: f64) -> f32 {
     // The tail of the normal distribution beyond `z` is below half of `exp(-z^2 / 2)`.
     (-2.0 * (4.0 * missed).ln()).max(1.0).sqrt() as f32
 }
 
-/// An index to search in.
+/// An index to search, with its query parameters.
 #[derive(Debug, Clone)]
 pub struct Searched {
-    /// Its clusters.
+    /// The cluster metadata.
     pub clusters: Arc<Clusters>,
-    /// The query vector in the space of its codes: made of [`Clusters::query`], with [`deviations`] by what may be
-    /// missed.
+    /// The query in the index's space, built from [`Clusters::query`] with the [`deviations`] for `missed`.
     pub query: Arc<CodeQuery>,
-    /// How many of its rows may be found: all that live, or as many of them as match a filter.
+    /// Number of live rows that match the filter, if there is one.
     pub matching: usize,
-    /// The share of the nearest rows that may be missed, [`MISSED`] where nobody says otherwise: the one choice between
-    /// speed and accuracy. It is kept about on average, more or less for a single query.
+    /// The target miss rate, [`MISSED`] by default: the only trade-off between speed and accuracy. It holds approximately on
+    /// average, not per query.
     pub missed: f64,
 }
 
-/// A row found.
+/// A candidate for reranking.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Candidate {
-    /// What its code tells of its distance; orders rows of one query and is no more than that.
+    /// The estimated distance, comparable only within one query.
     pub distance: f32,
-    /// Which of the indexes searched.
+    /// Position of the row's index among the searched indexes.
     pub index: u32,
     /// The row in its index.
     pub row: u32,
 }
 
-/// A search on its way: it names clusters, is shown their bytes, and names more where too few rows matched.
+/// A sans-I/O search: it selects clusters, scans the bytes the caller fetches, and selects more if too few rows matched.
 ///
 /// ```text
 /// while let Some(near) = search.clusters() {
@@ -61,14 +59,14 @@ pub struct Candidate {
 #[derive(Debug)]
 pub struct Search {
     indexes: Vec<Progress>,
-    /// Rows that may be found, in all indexes.
+    /// Number of matching rows across all indexes.
     matching: usize,
     results: Results,
     /// The stop rule of a search in memory; without one, a fixed number of clusters is probed.
     stop: Option<StopRule>,
-    /// Clusters that were named before the current round. The stop rule applies from the second round on.
+    /// Number of clusters selected in earlier rounds. The stop rule applies from the second round on.
     n_probed: usize,
-    /// Whether clusters without a match are left out.
+    /// Whether clusters without a match are skipped.
     skips_empty: bool,
 }
 
@@ -78,29 +76,29 @@ const AHEAD_CLUSTERS: usize = 3;
 /// Clusters that share one evaluation of the stop rule.
 const CLUSTERS_A_LIMIT: usize = 4;
 
-/// Blocks of centroids that have the very nearest clusters, nearly always.
+/// Centroid blocks scanned in the first round; they almost always contain the nearest clusters.
 const BLOCKS_FIRST: usize = 12;
 
 #[derive(Debug)]
 struct Progress {
     searched: Searched,
     ranking: Ranking,
-    /// Whether each row that matches was looked up: there is nothing else to find.
+    /// Whether the index needs no more probes, for example because every match was scored directly.
     is_done: bool,
 }
 
-/// How many clusters of an index hold the nearest rows.
+/// The number of clusters to probe in one index.
 #[derive(Debug, Clone, Copy, Default)]
 struct Wanted {
-    /// If it has as many of them as of all rows that match.
+    /// Assuming the index holds nearest rows in proportion to its share of the matches.
     for_its_part: usize,
-    /// If it has all of them.
+    /// Assuming it holds all the nearest rows.
     for_all: usize,
 }
 
 impl Search {
-    /// Starts a search for the `wanted` nearest rows of all indexes: distances are alike in all spaces, and what one index
-    /// has bounds what is looked at in the others.
+    /// Starts a search for the `wanted` nearest rows across `indexes`. Distances are comparable between spaces, so results from
+    /// one index prune the others.
     pub fn new(indexes: Vec<Searched>, wanted: usize) -> Self {
         let matching = indexes.iter().map(|index| index.matching).sum();
         let progress = indexes.into_iter().map(|searched| Progress {
@@ -131,11 +129,11 @@ impl Search {
         }
     }
 
-    /// Names the clusters to look into next, nearest first; none once enough was seen, or everything.
+    /// Selects the next clusters to probe, nearest first; `None` once the search is complete.
     ///
-    /// Each index says how many of its clusters its part of the nearest rows takes, and those are named. As many of all
-    /// indexes together, the nearest wherever they are, are named too: where one index is about what was asked for, they
-    /// are its own. They alone would leave out an index whose clusters are wide, for its centroids are never near.
+    /// Each index gets a quota of clusters for its share of the nearest rows. The globally nearest clusters, as many as all
+    /// quotas together, are added in case the neighbours are concentrated in one index. The global ranking alone would starve
+    /// an index with wide clusters, whose centroids are never near.
     pub fn clusters(&mut self) -> Option<Vec<Near>> {
         let open = (0..self.indexes.len()).filter(|index| !self.indexes[*index].is_done);
         let open: Vec<(usize, Wanted)> = open.map(|index| (index, self.wanted(index))).collect();
@@ -148,7 +146,7 @@ impl Search {
         if all_owed == 0 {
             return None;
         }
-        // Half as many again at least, so that there are few rounds.
+        // Grow by at least half to keep the number of rounds low.
         let all_named: usize = open
             .iter()
             .map(|(index, _)| self.indexes[*index].ranking.n_taken())
@@ -181,11 +179,10 @@ impl Search {
         (!near.is_empty()).then_some(near)
     }
 
-    /// Names the clusters of one index in memory, as [`Self::clusters`] does for indexes that are read: there all are named at once,
-    /// for a store answers many requests as fast as one.
+    /// Selects the next clusters of a single in-memory index. [`Self::clusters`] selects them all at once instead, because a
+    /// store serves many requests as fast as one.
     ///
-    /// Queries differ in how many clusters have their nearest rows. A few come first; what is
-    /// found there tells how near others must be.
+    /// Queries differ in how many probes they need. The results of a small first round bound the distance of the rest.
     pub fn clusters_in_memory(&mut self) -> Option<Vec<Near>> {
         if self.indexes[0].is_done {
             return None;
@@ -232,9 +229,9 @@ impl Search {
         (!near.is_empty()).then_some(near)
     }
 
-    /// Leaves the clusters without a match out of a search in memory, where the filter follows the vectors.
+    /// Makes an in-memory search skip clusters without a match, if the filter is correlated with the vectors.
     ///
-    /// A query may then lie far from all matches, and no count of clusters tells when to stop: the margin alone does.
+    /// The query may then be far from all matches, so only the margin, not a probe count, can end the search.
     pub(super) fn skip_empty_clusters(&mut self, filter: &SlotFilter) {
         let Progress {
             searched, ranking, ..
@@ -256,7 +253,7 @@ impl Search {
         }
     }
 
-    /// How many clusters of an index to look into, as far as one can tell by now.
+    /// Estimates the number of clusters to probe in an index from the results so far.
     fn wanted(&self, index: usize) -> Wanted {
         let Progress {
             searched:
@@ -273,8 +270,8 @@ impl Search {
         if *matching == 0 {
             return Wanted::default();
         }
-        // The nearest of the rows that match are some of the nearest rows: of a hundred times as many where one in a
-        // hundred matches. Once some were found, those that do not match tell better.
+        // At 1% selectivity, the k nearest matches are among the 100 k nearest rows. After the first round, the rejected rows
+        // give a better estimate.
         let most = self.results.shortlist.wanted();
         let neighbours = if n_named == 0 {
             most as f64 * clusters.rows() as f64 / *matching as f64
@@ -300,14 +297,14 @@ impl Search {
         }
     }
 
-    /// Whether a cluster may have a row nearer than those found; if not, it need not be looked at.
+    /// Whether a cluster may hold a row nearer than the current results; if not, it can be skipped.
     pub fn may_improve(&self, near: &Near) -> bool {
         near.bound < self.results.shortlist.threshold()
     }
 
-    /// Scans a cluster for the rows that are `matching`; for all where that is `None`.
+    /// Scans one cluster for the `matching` rows, or for all rows if `None`.
     ///
-    /// Missing bytes are rows that are not found: the reader has verified them.
+    /// Rows whose bytes are missing are skipped; the reader has already verified the data.
     pub fn look(
         &mut self,
         near: &Near,
@@ -321,7 +318,8 @@ impl Search {
         );
     }
 
-    /// Scans those of some clusters of one index that may have a nearer row, as [`Self::look`] does; returns the bytes scanned.
+    /// Like [`Self::look`] for several clusters of one index, skipping those that cannot improve the results. Returns the bytes
+    /// scanned.
     pub fn look_through<'a>(
         &mut self,
         near: &[Near],
@@ -366,8 +364,8 @@ impl Search {
         n_bytes
     }
 
-    /// Looks at some rows of one cluster by their row codes alone: `codes` has those of the whole cluster. Whoever does so
-    /// knows all rows of the index that match: none of its clusters is named any more.
+    /// Scores the given rows of one cluster by their row codes alone; `codes` covers the whole cluster. The caller must score
+    /// every match of the index this way, as none of its clusters is selected afterwards.
     pub fn look_at(&mut self, index: u32, cluster: usize, places: &[Place], codes: &[u8]) {
         let Progress {
             searched: Searched {
@@ -392,8 +390,8 @@ impl Search {
         }
     }
 
-    /// The rows seen that may be among the nearest, by what codes tell of their distances: as many as are wanted at least,
-    /// if there are so many. Exact distances decide between them.
+    /// Returns the candidates for exact reranking: every scanned row whose estimate may be among the nearest. There are at
+    /// least `wanted`, if that many exist.
     pub fn finish(self) -> Vec<Candidate> {
         let candidate = |listed: Listed| Candidate {
             distance: listed.distance,

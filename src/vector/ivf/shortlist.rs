@@ -1,60 +1,59 @@
-//! The rows that codes leave to choose from.
+//! The candidates for exact reranking.
 
 use super::cutoff::{Cutoff, SortKey};
 use crate::vector::rabitq::Estimate;
 
-/// Rows that may be among the nearest few, as far as codes tell.
+/// Rows that may be among the k nearest, judging by their codes.
 ///
-/// A code gives a row's distance and how far off that may be. The nearest few by such estimates tell how far the
-/// nearest few rows are at most, about; every row that may be as near is kept, since only exact distances can decide
-/// between them. How many rows that takes depends on the data: a dozen for ten of well separated rows, all rows of a
-/// dense clump in a wide cluster.
+/// A code yields a distance estimate and an error bound. The k best estimates set a threshold, and every row whose lower bound
+/// is within it is kept for exact reranking. The size depends on the data: a dozen rows for k = 10 if they are well separated,
+/// or every row of a dense clump in a wide cluster.
 #[derive(Debug)]
 pub(super) struct Shortlist {
     nearest: Cutoff,
     rows: Vec<Listed>,
-    /// Rows that are kept at most.
+    /// Maximum number of rows to keep.
     most: usize,
 }
 
 /// A row that may be among the nearest.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Listed {
-    /// The distance that its code tells.
+    /// The estimated distance.
     pub(super) distance: f32,
-    /// The least distance that it may have.
+    /// Lower bound on the true distance.
     least: f32,
-    /// Its index, and the row there.
+    /// The index, and the row within it.
     pub(super) row: (u32, u32),
 }
 
 impl Shortlist {
-    /// Makes an empty one for the `wanted` nearest rows.
+    /// Creates an empty shortlist for the `wanted` nearest rows.
     pub(super) fn new(wanted: usize) -> Self {
         Self {
             nearest: Cutoff::new(wanted),
             rows: Vec::with_capacity(128),
-            // Rows that are equal, or nearly so, would all be compared: then some do.
+            // Without a cap, all near-duplicates would be reranked.
             most: 4 * wanted + 216,
         }
     }
 
-    /// Number of the nearest rows that are wanted.
+    /// The number of neighbours requested.
     pub(super) fn wanted(&self) -> usize {
         self.nearest.k()
     }
 
-    /// Whether as many rows as are wanted were seen.
+    /// Whether at least k rows have been pushed.
     pub(super) fn is_full(&self) -> bool {
         self.threshold() < f32::INFINITY
     }
 
-    /// About how far the farthest of the nearest rows is; infinite until there are as many as are wanted.
+    /// The estimated distance of the k-th nearest row; infinite until there are k rows.
     pub(super) fn threshold(&self) -> f32 {
         self.nearest.value()
     }
 
-    /// Adds a row; its distance is taken to be so many standard deviations off at most.
+    /// Adds a row, assuming an error of at most `deviations` standard deviations.
     #[inline(always)]
     pub(super) fn push(&mut self, estimate: Estimate, deviations: f32, row: (u32, u32)) {
         let Estimate {
@@ -64,7 +63,7 @@ impl Shortlist {
         } = estimate;
         let margin = deviations * deviation;
         let least = estimate.least(deviations);
-        // The least of many estimates are those that are too low, by rows with the coarsest codes.
+        // The smallest of many estimates are biased low, especially for rows with coarse codes.
         self.nearest.push(distance + 0.5 * margin + rounding);
         self.rows.push(Listed {
             distance,

@@ -1,8 +1,8 @@
-//! A filter in the order of an index: which slots match, and which clusters have no match.
+//! A filter in slot order: the matching slots, and the clusters without a match.
 
 use super::clusters::{Clusters, Place};
 
-/// The matching rows of an index, as bitmaps of 64 bits a word.
+/// The matching rows of an index, as bitmaps of 64-bit words.
 #[derive(Debug)]
 pub struct SlotFilter {
     slots: Vec<u64>,
@@ -13,7 +13,7 @@ pub struct SlotFilter {
 }
 
 impl SlotFilter {
-    /// Marks the rows in some places of an index.
+    /// Builds a filter that matches `places`.
     pub fn new(clusters: &Clusters, places: impl IntoIterator<Item = Place>) -> Self {
         let mut filter = Self {
             slots: vec![0; clusters.rows().div_ceil(64)],
@@ -40,7 +40,7 @@ impl SlotFilter {
         4 * self.candidate_rows < 3 * 64 * self.slots.len()
     }
 
-    /// Bytes of memory that it takes.
+    /// Memory usage in bytes.
     pub fn memory_bytes(&self) -> u64 {
         8 * (self.slots.len() + self.empty.len()) as u64
     }

@@ -1,7 +1,7 @@
-//! Early termination: the rule by which a search in memory stops probing clusters.
+//! Early termination: the rule by which an in-memory search stops probing clusters.
 //!
-//! A cluster is probed while its centroid lies within a *margin* of the k-th nearest row so far. The margin tapers with the logarithm
-//! of the cluster's rank: where hundreds of centroids are about equally far, each cluster is unlikely to hold a neighbour.
+//! A cluster is probed while its centroid lies within a *margin* of the k-th nearest row so far. The margin tapers with the
+//! logarithm of the cluster's rank: if hundreds of centroids are about equally far, each is unlikely to hold a neighbour.
 
 /// The stop rule of one search.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -17,7 +17,7 @@ pub(super) struct StopRule {
 }
 
 impl StopRule {
-    /// The distance below which the cluster of a rank is probed, where the k-th nearest row is `farthest` away. Inverts [`margin`].
+    /// The distance limit for the cluster at `rank`, if the k-th nearest row is `farthest` away. Inverts [`margin`].
     #[inline]
     pub(super) fn limit(&self, rank: usize, farthest: f32) -> f32 {
         let margin = self.margin - self.taper * (rank as f32 / self.rank).ln();

@@ -1,4 +1,4 @@
-//! Centroids in two levels: a row is compared with some parents, then with the children of the nearest few.
+//! A two-level centroid tree: a row is compared with all parents, then with the children of the nearest few.
 
 use super::cutoff::{LANES, kth_smallest};
 use super::kmeans::{self, Lloyd, chosen_rows};
@@ -8,40 +8,39 @@ use super::outliers;
 
 /// Iterations of training; more gain little.
 const ITERATIONS: usize = 9;
-/// Iterations for which clusters keep their neighbours: finding them takes longer than an iteration.
+/// Iterations between updates of the neighbour lists, which cost more than an iteration.
 const NEIGHBOURS_FOR: usize = 3;
-/// Parents whose children a row is compared with at most.
+/// Maximum number of parents searched per row.
 const PARENTS_NEAR: usize = 8;
-/// Squared distance beyond that of the nearest parent up to which others are near, as a part of the mean squared distance of children
-/// from their parents: the nearest child is hardly ever of one that is farther.
+/// Allowed excess of a parent's squared distance over the nearest parent's, relative to the mean squared child-to-parent
+/// distance. The nearest child almost never belongs to a farther parent.
 const PARENTS_WITHIN: f64 = 0.7;
 /// Rows assigned together: enough that each parent has a block of them, few enough that copies stay in the cache.
 const ASSIGNED_AT_ONCE: usize = 4_096;
 
-/// Centroids that rows are assigned to; those of one parent are numbered one after the other.
+/// Centroids arranged for fast assignment; siblings are numbered consecutively.
 #[derive(Debug)]
 pub struct Tree {
     dims: usize,
     centroids: Vec<f32>,
-    /// The place of each centroid among those that the tree was made of.
+    /// Each centroid's position in the input.
     places: Vec<u32>,
     parents: Points,
-    /// The difference of half the squared distances within which parents are near.
+    /// The tolerance for searching a parent, in half squared distances.
     within: f32,
     /// The children of each parent, and the number of the first.
     children: Vec<(usize, Points)>,
     /// Squared length beyond which a row belongs to no cluster.
     longest: f32,
-    /// Whether clusters lie around the centroids as they are, which other indexes have too; else around the mean of their rows.
+    /// Whether clusters keep these centroids, shared with other indexes, instead of using the mean of their rows.
     is_shared: bool,
 }
 
 impl Tree {
-    /// Finds the centroids of `clusters` clusters in a sample, `[n, dims]` with one row at least; fewer where there are
-    /// fewer rows.
+    /// Trains `clusters` centroids, at most one per row, on a non-empty sample, `[n, dims]`.
     ///
-    /// Starts from rows of the sample and moves them by Lloyd's iterations. Takes time for the square of the clusters,
-    /// and memory for 4 bytes a row and a few copies of the centroids.
+    /// Runs Lloyd's algorithm, seeded with sample rows. Time is quadratic in the cluster count; memory is 4 bytes per row plus
+    /// a few copies of the centroids.
     pub fn train(sample: &[f32], dims: usize, clusters: usize, seed: u64) -> Self {
         let mut lloyd = Lloyd::start(sample, dims, clusters, seed);
         let start = Self::over(&lloyd.centroids, dims, seed);
@@ -59,7 +58,7 @@ impl Tree {
         Self::over(&lloyd.centroids, dims, seed)
     }
 
-    /// Takes over the centroids of another index, `[n, dims]`.
+    /// Reuses the centroids of another index, `[n, dims]`.
     pub(super) fn shared(centroids: &[f32], dims: usize, seed: u64) -> Self {
         Self {
             is_shared: true,
@@ -67,12 +66,12 @@ impl Tree {
         }
     }
 
-    /// The centroids, where clusters are to lie around them as they are.
+    /// The centroids, if they are shared and must stay fixed.
     pub(super) fn shared_centroids(&self) -> Option<&[f32]> {
         self.is_shared.then_some(&self.centroids)
     }
 
-    /// Groups centroids, `[n, dims]`, under parents, which gives them another order.
+    /// Groups centroids, `[n, dims]`, under parents, which reorders them.
     pub(super) fn over(centroids: &[f32], dims: usize, seed: u64) -> Self {
         let n_parents = ((centroids.len() / dims) as f64).sqrt().round() as usize;
         let parents = kmeans::centroids(centroids, dims, n_parents, seed, kmeans::ITERATIONS);
@@ -109,12 +108,12 @@ impl Tree {
         }
     }
 
-    /// Assigns rows of a greater squared length to no cluster: they get the number after the last one.
+    /// Sets the outlier threshold, a squared norm. Longer rows get the last cluster number plus one.
     pub(super) fn up_to(self, longest: f32) -> Self {
         Self { longest, ..self }
     }
 
-    /// Whether a row there would belong to a cluster.
+    /// Whether a row is within the outlier threshold.
     pub(super) fn is_ordinary(&self, row: &[f32]) -> bool {
         outliers::squared_lengths(row, self.dims).all(|square| square <= self.longest)
     }
@@ -124,7 +123,7 @@ impl Tree {
         &self.centroids
     }
 
-    /// The place of a centroid among those that the tree was made of.
+    /// A centroid's position in the input.
     pub(super) fn place(&self, cluster: usize) -> usize {
         self.places[cluster] as usize
     }
@@ -134,8 +133,8 @@ impl Tree {
         self.centroids.len() / self.dims
     }
 
-    /// Adds the cluster of each row to `out`: the nearest one but for few rows, whose cluster is hardly farther.
-    /// `rows` is `[n, dims]`. Takes memory for a few thousand rows.
+    /// Appends the cluster of each of `rows`, `[n, dims]`, to `out`: the nearest, or rarely a slightly farther one. Needs
+    /// working memory for a few thousand rows.
     pub fn assign(&self, rows: &[f32], out: &mut Vec<u32>) {
         let mut scratch = Scratch::new(self.parents.len());
         for rows in rows.chunks(ASSIGNED_AT_ONCE * self.dims) {
@@ -152,7 +151,7 @@ impl Tree {
         }
     }
 
-    /// Gives each row to the parents nearest to it.
+    /// Routes each row to its nearest parents.
     fn divide(&self, rows: &[f32], scratch: &mut Scratch) {
         let Scratch { members, tile, .. } = scratch;
         members.iter_mut().for_each(Vec::clear);
@@ -164,7 +163,7 @@ impl Tree {
         });
     }
 
-    /// Compares the rows given to each parent with its children.
+    /// Compares the rows routed to each parent with its children.
     fn compare(&self, rows: &[f32], scratch: &mut Scratch) {
         let nearest = &mut scratch.nearest;
         nearest.clear();
@@ -187,10 +186,10 @@ impl Tree {
 
 #[derive(Debug)]
 struct Scratch {
-    /// The rows given to each parent.
+    /// The rows routed to each parent.
     members: Vec<Vec<u32>>,
     tile: Vec<f32>,
-    /// Distance and number of the nearest cluster so far, of each row.
+    /// Each row's nearest cluster so far: distance and number.
     nearest: Vec<(f32, u32)>,
 }
 
@@ -204,7 +203,7 @@ impl Scratch {
     }
 }
 
-/// Calls `each` with the places of the `PARENTS_NEAR` smallest distances at most, those that are no more than `within` above the smallest.
+/// Calls `each` with the positions of up to `PARENTS_NEAR` smallest distances that exceed the minimum by at most `within`.
 fn few_smallest(distances: &[f32], within: f32, mut each: impl FnMut(usize)) {
     let (nearest, least) = smallest(distances);
     let most = kth_smallest::<{ PARENTS_NEAR / LANES }>(distances).min(least + within);

@@ -38,7 +38,7 @@ fn zeros() -> Lanes {
 #[target_feature(enable = "neon")]
 fn load(block: &[f32; LANES]) -> Lanes {
     let start = block.as_ptr();
-    // SAFETY: the block holds the four times 4 components read, and the loads ask for no alignment
+    // SAFETY: the block holds the four times 4 components read, and the loads require no alignment
     // beyond that of a component.
     unsafe {
         [
@@ -50,7 +50,7 @@ fn load(block: &[f32; LANES]) -> Lanes {
     }
 }
 
-/// Loads fewer than `LANES` components, zeros after them.
+/// Loads fewer than `LANES` components, padded with zeros.
 #[inline]
 #[target_feature(enable = "neon")]
 fn load_tail(tail: &[f32]) -> Lanes {
@@ -69,7 +69,7 @@ fn splat(x: f32) -> Lanes {
 #[target_feature(enable = "neon")]
 fn store(lanes: Lanes, block: &mut [f32; LANES]) {
     for (four, lanes) in block.as_chunks_mut::<4>().0.iter_mut().zip(lanes) {
-        // SAFETY: there is room for the 4 components written, and the store asks for no alignment beyond that of a component.
+        // SAFETY: there is room for the 4 components written, and the store requires no alignment beyond that of a component.
         unsafe { vst1q_f32(four.as_mut_ptr(), lanes) };
     }
 }

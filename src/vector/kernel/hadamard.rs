@@ -1,6 +1,6 @@
-//! The Walsh-Hadamard transform. Every version does its steps in ascending order of span, and so gives the same bits.
+//! The Walsh-Hadamard transform. All implementations run in ascending order of span, so their results are bitwise identical.
 
-/// Transforms a vector in place, without the scale; its length is a power of two from 64 on.
+/// Applies the unnormalised transform in place. The length must be a power of two, at least 64.
 #[inline]
 pub(in crate::vector) fn hadamard(vector: &mut [f32]) {
     #[cfg(all(target_arch = "x86_64", not(miri)))]
@@ -82,7 +82,7 @@ mod avx2 {
         }
     }
 
-    /// Does the steps of spans 1, 2 and 4. A product with a sign is exact, so that each is rounded as a plain sum is.
+    /// Runs the steps of spans 1, 2 and 4. Multiplying by a sign is exact, so each step rounds like a plain sum.
     #[inline]
     #[target_feature(enable = "avx2,fma")]
     fn within(x: __m256) -> __m256 {

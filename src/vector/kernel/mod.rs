@@ -1,13 +1,12 @@
 //! The inner loops, one set per instruction set, chosen once when first used.
 //!
 //! Owns: sums over rows of `f32` and the choice of instructions. Must not know: metrics, top-k, threads.
-//! Read first: `scalar.rs`, the specification, which every other set follows to the last bit;
-//! `row_kernels.rs`, the loops those others share.
+//! Read first: `scalar.rs`, the specification, which every other set matches bitwise; `row_kernels.rs`, their shared loops.
 //!
 //! Each kernel takes a whole batch of rows, so that dispatch costs once per batch, and sums each row in
 //! an order fixed by `dims` alone: a row's sum is bitwise the same in a batch of one or of thousands,
 //! wherever the row lies and whichever processor adds it up.
-//! The only unsafe code of the crate's computing lies below this module.
+//! All unsafe numeric code in the crate is in this module.
 #![allow(unsafe_code)]
 
 use std::sync::OnceLock;
@@ -21,7 +20,7 @@ mod scalar;
 #[cfg(test)]
 pub(in crate::vector) mod tests;
 
-// Miri interprets no vendor intrinsics worth trusting; under it the specification runs.
+// Miri's support for vendor intrinsics is unreliable, so it runs the scalar kernels.
 #[cfg(all(target_arch = "aarch64", not(miri)))]
 mod aarch64;
 #[cfg(all(target_arch = "x86_64", not(miri)))]
@@ -85,9 +84,9 @@ pub fn active() -> &'static Kernels {
     ACTIVE.get_or_init(|| available().next().unwrap_or(&scalar::SCALAR))
 }
 
-/// Has everything computed by the set of this name, for comparison: every set gives the same bits.
+/// Selects a kernel set by name, for comparisons. All sets return bitwise identical results.
 ///
-/// Errors: `InvalidRequest` naming the sets that this processor can run; `Internal` where another is in use already.
+/// Errors: `InvalidRequest` naming the sets that this processor can run; `Internal` if another is in use already.
 pub fn choose(name: &str) -> Result<()> {
     let Some(chosen) = available().find(|kernels| kernels.name == name) else {
         let names: Vec<&str> = available().map(Kernels::name).collect();
@@ -102,12 +101,12 @@ pub fn choose(name: &str) -> Result<()> {
     }
 }
 
-/// Names the set in use, for logs: `avx512vbmi`, `avx512`, `avx2`, `neon` or `scalar`.
+/// The name of the active set, for logs: `avx512vbmi`, `avx512`, `avx2`, `neon` or `scalar`.
 pub fn selected() -> &'static str {
     active().name
 }
 
-/// Asks memory for values that are read soon. Where the standard library has no way to ask, it does nothing.
+/// Prefetches `values`. A no-op on targets where the standard library has no prefetch.
 #[inline]
 pub fn prefetch<T>(values: &[T]) {
     #[cfg(all(target_arch = "x86_64", not(miri)))]
@@ -139,7 +138,7 @@ pub(super) fn distance_squared(a: &[f32], b: &[f32]) -> f32 {
 }
 
 /// Runs plain loops in the widest registers in use: `work`, and all that is inlined into it, is compiled a second time for AVX2.
-/// Results are the same to the last bit, as the compiler neither fuses nor reorders arithmetic.
+/// Results are bitwise identical, as the compiler neither fuses nor reorders arithmetic.
 #[inline(always)]
 pub(super) fn vectorized<T>(work: impl FnOnce() -> T) -> T {
     #[cfg(all(target_arch = "x86_64", not(miri)))]
@@ -150,7 +149,7 @@ pub(super) fn vectorized<T>(work: impl FnOnce() -> T) -> T {
     work()
 }
 
-/// Whether the set in use needs AVX2 and FMA, as all of this architecture do but the scalar one.
+/// Whether the active set implies AVX2 and FMA, as every x86-64 set but the scalar one does.
 #[cfg(all(target_arch = "x86_64", not(miri)))]
 #[inline]
 fn has_avx2() -> bool {
@@ -166,7 +165,7 @@ impl Kernels {
     /// Computes `query . row` for each row.
     ///
     /// # Panics
-    /// Where `rows.len() != out.len() * query.len()`.
+    /// If `rows.len() != out.len() * query.len()`.
     #[inline]
     pub fn dot(&self, query: &[f32], rows: &[f32], out: &mut [f32]) {
         assert_shape(query, rows, out);
@@ -177,7 +176,7 @@ impl Kernels {
     /// Computes the sum of `(query[i] - row[i])^2` for each row.
     ///
     /// # Panics
-    /// Where `rows.len() != out.len() * query.len()`.
+    /// If `rows.len() != out.len() * query.len()`.
     #[inline]
     pub fn l2_squared(&self, query: &[f32], rows: &[f32], out: &mut [f32]) {
         assert_shape(query, rows, out);
@@ -188,7 +187,7 @@ impl Kernels {
     /// Computes `query . row` and `row . row` for each row, reading the row once.
     ///
     /// # Panics
-    /// Where `rows.len() != dots.len() * query.len()`, or `dots` and `norms` differ in length.
+    /// If `rows.len() != dots.len() * query.len()`, or `dots` and `norms` differ in length.
     pub fn dot_and_norm(&self, query: &[f32], rows: &[f32], dots: &mut [f32], norms: &mut [f32]) {
         assert_shape(query, rows, dots);
         assert_shape(query, rows, norms);
@@ -201,7 +200,7 @@ impl Kernels {
 /// Checks that rows are `[out.len(), query.len()]`.
 ///
 /// # Panics
-/// Where they are not: a caller's mistake, and reading on would leave the slice.
+/// If the shape differs, a caller bug that would cause an out-of-bounds read.
 #[inline]
 #[track_caller]
 pub(super) fn assert_shape(query: &[f32], rows: &[f32], out: &[f32]) {

@@ -9,7 +9,7 @@ const TILE_DIMS: usize = 8;
 /// A few dimensions of a block of rows.
 pub(super) type Tile<const ROWS: usize> = [[f32; TILE_DIMS]; ROWS];
 
-/// Points side by side: a line holds one dimension of 16 of them, and a panel all dimensions.
+/// Transposed points: a line holds one dimension of 16 points, and a panel all their dimensions.
 #[derive(Debug, Default)]
 pub(in crate::vector) struct Panels {
     dims: usize,
@@ -17,15 +17,14 @@ pub(in crate::vector) struct Panels {
     lines: Vec<Line<[f32; LANES]>>,
 }
 
-/// Products of rows with all points, those of a row one after the other: rows `[n][dims]`, products
-/// `[n, width of the panels]`.
+/// Dot products of rows with all points, in row-major order: rows `[n][dims]`, products `[n, width of the panels]`.
 pub(super) type ProductKernel = unsafe fn(&Panels, &[&[f32]], &mut [f32]);
 
 impl Panels {
     /// Arranges points of `dims` components.
     ///
     /// # Panics
-    /// Where a point has another length.
+    /// If a point has the wrong length.
     pub(in crate::vector) fn new<'a>(points: impl Iterator<Item = &'a [f32]>, dims: usize) -> Self {
         let padded = dims.next_multiple_of(TILE_DIMS);
         let mut lines = Vec::with_capacity(points.size_hint().0.div_ceil(LANES) * padded);
@@ -42,7 +41,7 @@ impl Panels {
         Self { dims, lines }
     }
 
-    /// Products of a row: one for each point, and some more at the end.
+    /// Products per row: one for each point, plus padding.
     pub(in crate::vector) fn width(&self) -> usize {
         self.lines.len() / self.dims.max(1).next_multiple_of(TILE_DIMS) * LANES
     }
@@ -52,7 +51,7 @@ impl Kernels {
     /// Computes `row . point` for each row and point: `out` is `[rows, width]`.
     ///
     /// # Panics
-    /// Where a row has not the dimensions of the points, or `out` another length.
+    /// If a row or `out` has the wrong length.
     pub(in crate::vector) fn products(&self, points: &Panels, rows: &[&[f32]], out: &mut [f32]) {
         let fits = |row: &&[f32]| row.len() == points.dims;
         assert!(rows.iter().all(fits), "rows of the points' dimensions");
@@ -62,8 +61,8 @@ impl Kernels {
     }
 }
 
-/// Computes the products of `ROWS` rows at a time; `block_products` has those of a block with a panel. Each is summed in the
-/// order of dimensions, with one rounding a term: the same to the last bit however many rows there are, and on every processor.
+/// Computes the products of `ROWS` rows at a time; `block_products` multiplies a block by a panel. Terms are summed in
+/// dimension order with one rounding each, so results are bitwise identical across batch sizes and processors.
 #[inline(always)]
 pub(super) fn products<const ROWS: usize>(
     points: &Panels,
@@ -91,8 +90,8 @@ pub(super) fn products<const ROWS: usize>(
     }
 }
 
-/// Copies rows into blocks, `[blocks, tiles]`, padded with zeros: one pointer then reads all rows of a block, where a pointer to each
-/// would take more registers than there are.
+/// Packs rows into zero-padded blocks, `[blocks, tiles]`, so that one pointer reads a whole block. A pointer per row would
+/// spill registers.
 #[inline(always)]
 fn tiled<const ROWS: usize>(rows: &[&[f32]], tiles: usize) -> Vec<Tile<ROWS>> {
     let mut blocks = vec![[[0.0; TILE_DIMS]; ROWS]; rows.len().div_ceil(ROWS) * tiles];

@@ -1,8 +1,7 @@
 //! The loops over rows, written once for every instruction set.
 
-/// Components ahead of the one being read that are asked for: 8 KiB, where hardware alone stops short.
-/// Measured on rows of 32 to 768 components from memory: a third to twice as fast as without, and faster
-/// than walking several rows side by side.
+/// Prefetch distance in components: 8 KiB, beyond the range of the hardware prefetcher. On uncached rows of 32 to 768
+/// components this measured 1.3 to 2 times as fast as no prefetching, and faster than interleaving several rows.
 const PREFETCH_AHEAD: usize = 2_048;
 
 /// Components to prefetch ahead in a batch of rows: none in a short one, where that would load unrelated memory.
@@ -15,10 +14,10 @@ pub(super) fn prefetch_distance(rows: &[f32]) -> usize {
     }
 }
 
-/// Defines `dot`, `l2_squared`, `dot_and_norm` and `products` for the instruction set of `$features`, whose registers have room for
-/// a sum of `Lanes` for each of `$rows` rows.
+/// Defines `dot`, `l2_squared`, `dot_and_norm` and `products` for the instruction set `$features`, whose registers must fit
+/// `$rows` accumulators of type `Lanes`.
 ///
-/// The module it is used in has, all with those target features: a type `Lanes` of `LANES` lanes,
+/// The calling module must define, with the same target features: a type `Lanes` of `LANES` lanes,
 /// `zeros()`, `splat(f32)`, `load(&[f32; LANES])`, `load_tail(&[f32])` of a shorter slice with zeros after it,
 /// `store(Lanes, &mut [f32; LANES])`, `subtract(a, b)`, `multiply_add(a, b, sum)` with one rounding, `add_lanes(Lanes)` in the
 /// order of the specification, and `prefetch(*const f32)`, which accepts any address.
@@ -74,7 +73,7 @@ macro_rules! row_kernels {
             });
         }
 
-        /// Sums products, or squared differences where `IS_L2`.
+        /// Sums products, or squared differences if `IS_L2`.
         #[inline]
         #[target_feature(enable = $features)]
         fn row_sum<const IS_L2: bool>(query: &[f32], row: &[f32], ahead: usize) -> f32 {

@@ -1,9 +1,8 @@
 //! The specification of every kernel, in plain Rust.
 //!
-//! Component `i` of a row belongs to lane `i % LANES`. The row is filled up with zeros to whole blocks.
-//! Each lane starts at 0 and takes its terms in ascending order of `i` by a multiplication and addition
-//! rounded once. Then the upper half of the lanes is added to the lower half until one is left. Every
-//! other set does exactly this, so that machines agree to the last bit.
+//! Component `i` of a row belongs to lane `i % LANES`. The row is zero-padded to whole blocks. Each lane starts at 0 and
+//! accumulates its terms in ascending order of `i` with fused multiply-adds. Then the upper half of the lanes is added to the
+//! lower half until one is left. Every other set does exactly this, so results are bitwise identical across machines.
 
 use super::codes::Line;
 use super::{Kernels, LANES, Panels, codes};

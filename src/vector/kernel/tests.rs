@@ -1,11 +1,11 @@
 use super::{Kernels, LANES, active, available, selected};
 
-/// Every tail length twice over, then the sizes models have, and their neighbours.
+/// Every tail length at least twice, then common embedding sizes and their neighbours.
 pub(in crate::vector) fn dims_tested() -> impl Iterator<Item = usize> {
     (1..=67).chain([96, 100, 127, 128, 129, 384, 768, 1536])
 }
 
-/// A reproducible stream of numbers (splitmix64).
+/// A seeded RNG (splitmix64).
 pub(in crate::vector) struct Numbers(pub(in crate::vector) u64);
 
 impl Numbers {
@@ -16,7 +16,7 @@ impl Numbers {
         mixed ^ (mixed >> 31)
     }
 
-    /// `n` numbers evenly spread over -1 to 1.
+    /// Draws `n` numbers uniformly from -1 to 1.
     pub(in crate::vector) fn take(&mut self, n: usize) -> Vec<f32> {
         let scale = 1.0 / (1_u64 << 23) as f32;
         (0..n)
@@ -50,7 +50,8 @@ fn exact(query: &[f32], row: &[f32]) -> Exact {
     }
 }
 
-/// At most `dims / LANES + 8` roundings lie on any term's way into the sum; each is off by 2^-24 of what is there, and each product below the normal numbers by 2^-149.
+/// Each term passes through at most `dims / LANES + 8` roundings, each with a relative error of 2^-24. A subnormal product adds
+/// an absolute error of 2^-149.
 #[track_caller]
 fn assert_close(found: f32, (sum, size): (f64, f64), dims: usize, what: &str) {
     let roundings = (dims / LANES + 8) as f64;
@@ -127,7 +128,7 @@ fn kernels_extreme_numbers_match_exact_sums() {
     }
 }
 
-/// Nodes of unlike processors must give one answer.
+/// Different processors must return identical results.
 #[test]
 fn kernels_of_every_set_equal_scalar_bitwise() {
     const ROWS: usize = 3;

@@ -8,7 +8,7 @@ use std::arch::x86_64::{
 
 use super::{Kernels, codes};
 
-/// For codes alone it has more than [`AVX512`].
+/// Differs from [`AVX512`] only in its code kernels.
 pub(super) static AVX512_VBMI: Kernels = Kernels {
     name: "avx512vbmi",
     is_supported: || {
@@ -60,7 +60,7 @@ fn add_lanes_256(sum: __m256) -> f32 {
     _mm_cvtss_f32(_mm_add_ss(two, _mm_shuffle_ps::<1>(two, two)))
 }
 
-/// One register of 16 lanes; the tail is a masked load.
+/// A single register of 16 lanes; the tail is a masked load.
 mod avx512 {
     use std::arch::x86_64::{
         __m512, __mmask16, _mm256_add_ps, _mm256_castpd_ps, _mm512_castps_pd,
@@ -86,11 +86,11 @@ mod avx512 {
     #[inline]
     #[target_feature(enable = "avx512f")]
     fn load(block: &[f32; LANES]) -> Lanes {
-        // SAFETY: the block holds the 16 components read, and the load asks for no alignment.
+        // SAFETY: the block holds the 16 components read, and the load requires no alignment.
         unsafe { _mm512_loadu_ps(block.as_ptr()) }
     }
 
-    /// Loads fewer than `LANES` components, zeros after them.
+    /// Loads fewer than `LANES` components, padded with zeros.
     #[inline]
     #[target_feature(enable = "avx512f")]
     fn load_tail(tail: &[f32]) -> Lanes {
@@ -108,7 +108,7 @@ mod avx512 {
     #[inline]
     #[target_feature(enable = "avx512f")]
     fn store(lanes: Lanes, block: &mut [f32; LANES]) {
-        // SAFETY: the block has room for the 16 components written, and the store asks for no alignment.
+        // SAFETY: the block has room for the 16 components written, and the store requires no alignment.
         unsafe { _mm512_storeu_ps(block.as_mut_ptr(), lanes) }
     }
 
@@ -159,7 +159,7 @@ mod avx2 {
     #[inline]
     #[target_feature(enable = "avx2,fma")]
     fn load(block: &[f32; LANES]) -> Lanes {
-        // SAFETY: the block holds the 8 and 8 components read, and the loads ask for no alignment.
+        // SAFETY: the block holds the 8 and 8 components read, and the loads require no alignment.
         unsafe {
             (
                 _mm256_loadu_ps(block.as_ptr()),
@@ -168,7 +168,7 @@ mod avx2 {
         }
     }
 
-    /// Loads fewer than `LANES` components, zeros after them.
+    /// Loads fewer than `LANES` components, padded with zeros.
     #[inline]
     #[target_feature(enable = "avx2,fma")]
     fn load_tail(tail: &[f32]) -> Lanes {
@@ -196,7 +196,7 @@ mod avx2 {
     #[target_feature(enable = "avx2,fma")]
     fn store(lanes: Lanes, block: &mut [f32; LANES]) {
         let (low, high) = block.split_at_mut(LANES / 2);
-        // SAFETY: each half has room for the 8 components written, and the stores ask for no alignment.
+        // SAFETY: each half has room for the 8 components written, and the stores require no alignment.
         unsafe {
             _mm256_storeu_ps(low.as_mut_ptr(), lanes.0);
             _mm256_storeu_ps(high.as_mut_ptr(), lanes.1);

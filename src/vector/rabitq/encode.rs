@@ -1,12 +1,12 @@
-//! Codes of the rows of a cluster.
+//! Quantization of a cluster's rows.
 //!
 //! With the residual `r` of `n` dimensions, its signs `s` and a query `q`, the squared distance is
 //! `|r|^2 + |q - c|^2 - 2 r.(q - c)`, and `r.(q - c)` is estimated by `f s.(q - c)` with `f = |r|^2 / r.s`. The part of
-//! `s` that is orthogonal to `r` points anywhere with equal chance once rotated: the estimate is unbiased, and
+//! `s` that is orthogonal to `r` has a uniformly random direction after rotation: the estimate is unbiased, and
 //! its standard deviation is `|q - c| |r| sqrt((1 - a^2) / (a^2 (n - 1)))`, `a` being the cosine between `r` and `s`
 //! (RaBitQ, Gao and Long 2024, theorem 3.2). The same holds for a point of a finer grid in place of `s`.
 //!
-//! What depends on the row alone is stored: `add` and `multiply` of either code, and `error` of the scan code.
+//! The query-independent factors are stored: `add` and `multiply` of both codes, and `error` of the scan code.
 
 use super::round::{from_bf16, largest_size, nearest, nearest_bf16, nearest_bits, upper_bf16};
 use super::space::Space;
@@ -15,14 +15,14 @@ use crate::vector::kernel::{
     codes::{BLOCK_ROWS, FACTOR_BYTES, half_position, plane_position},
 };
 
-/// Least ratio of a row's `error` to the size of its `multiply`; it is near 0.3 as a rule. A query counts on it when it
-/// makes room for the rounding of its tables, which grows with `multiply`.
+/// Minimum ratio of a row's `error` to the magnitude of its `multiply`; typically about 0.3. Queries rely on it to allow for
+/// the rounding error of their tables, which grows with `multiply`.
 pub(super) const ERROR_SHARE_MIN: f32 = 0.2;
 
 /// `add` and `multiply` as `f32` at the end of a row code.
 const ROW_FACTOR_BYTES: usize = 8;
 
-/// Bits a component has in a row code.
+/// Bits per component of a row code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RowCodeBits {
     /// Half a byte.
@@ -41,7 +41,7 @@ impl RowCodeBits {
         component_bytes + ROW_FACTOR_BYTES
     }
 
-    /// Half the levels of a component: those of one sign.
+    /// Quantization levels per sign.
     fn levels_a_sign(self) -> f32 {
         match self {
             Self::Four => 8.0,
@@ -49,8 +49,8 @@ impl RowCodeBits {
         }
     }
 
-    /// Widest distance between levels, in standard deviations of the components: it loses least where they are
-    /// normally distributed (Max 1960), and rotation makes them so.
+    /// Maximum quantization step, in standard deviations of the components. Optimal for normally distributed components (Max
+    /// 1960), which the rotation produces.
     pub fn step(self) -> f32 {
         match self {
             Self::Four => 0.3352,
@@ -67,11 +67,11 @@ pub fn scan_bytes(rows: usize, padded_dims: usize) -> usize {
 /// Appends the scan blocks and the row codes of one cluster.
 ///
 /// `placed` is `[rows, padded_dims]` and `centroid` `[padded_dims]`, both placed in `space`. `scan` grows by
-/// [`scan_bytes`], `codes` by [`RowCodeBits::row_bytes`] a row, both in the order of rows. The bytes are the same on every
+/// [`scan_bytes`], `codes` by [`RowCodeBits::row_bytes`] per row, both in the order of rows. The bytes are the same on every
 /// processor.
 ///
 /// # Panics
-/// Where `centroid` or a row has another length.
+/// If `centroid` or a row has the wrong length.
 pub fn encode_cluster(
     space: &Space,
     centroid: &[f32],
@@ -88,17 +88,16 @@ pub fn encode_cluster(
     });
 }
 
-/// A row that is known by a code around another centroid.
+/// Parameters for requantizing a row that was encoded around another centroid.
 #[derive(Debug, Clone, Copy)]
 pub struct CodedRow {
     /// Distance from the new centroid.
     pub distance: f32,
-    /// Distance between two levels of the code.
+    /// Quantization step of the original code.
     pub step: f32,
 }
 
-/// Appends the scan blocks and the row codes of a cluster of rows that are known by codes. `placed` has where these are by their
-/// codes, `[rows, padded_dims]`.
+/// Appends the scan blocks and row codes of a requantized cluster. `placed` holds the decoded vectors, `[rows, padded_dims]`.
 pub fn encode_coded(
     centroid: &[f32],
     placed: &[f32],
@@ -117,8 +116,8 @@ pub fn encode_coded(
     );
 }
 
-/// Encodes a cluster; `known` gives what a row's distance has beyond the squared euclidean one, and the least distance between levels,
-/// by the row's number, where it is placed, and the squared length of its residual.
+/// Encodes a cluster. `known` maps a row's number, placed vector and squared residual norm to its offset from the squared
+/// euclidean distance and its minimum quantization step.
 fn encode(
     centroid: &[f32],
     placed: &[f32],
@@ -166,7 +165,7 @@ pub(super) fn split_row_code(code: &[u8]) -> (&[u8], f32, f32) {
     )
 }
 
-/// Appends a scan block without rows: its planes and its factors.
+/// Appends an empty scan block and returns its planes and factors.
 fn push_block(dims: usize, scan: &mut Vec<u8>) -> (&mut [u8], &mut [u8]) {
     let start = scan.len();
     scan.resize(start + scan_bytes(BLOCK_ROWS, dims), 0);
@@ -176,15 +175,15 @@ fn push_block(dims: usize, scan: &mut Vec<u8>) -> (&mut [u8], &mut [u8]) {
     (planes, factors)
 }
 
-/// The distance between two levels of a row code.
+/// The quantization step of a row code.
 #[inline]
 pub fn step(code: &[u8]) -> f32 {
     let (_, _, multiply) = split_row_code(code);
     0.5 * multiply.abs()
 }
 
-/// Writes the residual that a row code stands for, `[padded_dims]`, and gives what the row's distance from a point is beyond
-/// the squared distance of the point from the centroid and twice the product of the residual with it.
+/// Decodes a row code into `residual`, `[padded_dims]`, and returns `add`: the row's distance from a point `q` is
+/// `|q - c|^2 - 2 r.q + add`.
 pub fn decode(code: &[u8], residual: &mut [f32]) -> f32 {
     let (levels, add, multiply) = split_row_code(code);
     let factor = -0.5 * multiply;
@@ -210,14 +209,14 @@ pub fn decode(code: &[u8], residual: &mut [f32]) -> f32 {
     add
 }
 
-/// One row at a time, and room for it.
+/// A row encoder with reusable buffers.
 struct Encoder<'a> {
     kernels: &'static Kernels,
     centroid: &'a [f32],
     residual: Vec<f32>,
-    /// Of the residual; 0 too where the square is less than any number, and the row is taken for the centroid.
+    /// Squared norm of the residual. On underflow it is 0 and the row is treated as the centroid.
     norm_squared: f32,
-    /// The point that stands for the residual: its signs, or levels.
+    /// The quantized residual: signs or levels.
     grid: Vec<f32>,
 }
 
@@ -232,7 +231,7 @@ impl<'a> Encoder<'a> {
         }
     }
 
-    /// Takes the next row.
+    /// Loads the next row and computes its residual.
     #[inline(always)]
     fn take(&mut self, placed: &[f32]) {
         let components = placed.iter().zip(self.centroid);
@@ -335,13 +334,13 @@ impl<'a> Encoder<'a> {
         codes.extend((-2.0 * factor).to_le_bytes());
     }
 
-    /// Finds the point next to the residual on the grid of halves: 0.5, 1.5 and so on, `levels` of either sign.
+    /// Rounds the residual to the half-integer grid: 0.5, 1.5 and so on, `levels` per sign.
     ///
-    /// The best scale would take a search through all of them (Gao et al. 2025); this one is within a few percent of its
-    /// error for a fraction of the time.
+    /// The optimal scale needs an exhaustive search (Gao et al. 2025); this one is within a few percent of its error in a
+    /// fraction of the time.
     ///
-    /// Levels lie `step_min` apart at least: how far off an estimate may be is told by that distance, and a row is not known better
-    /// than by the code that it comes from.
+    /// The step is at least `step_min`: error bounds derive from the step, and a requantized row is no more accurate than its
+    /// original code.
     #[inline(always)]
     fn round_to_grid(&mut self, levels: f32, step: f32, step_min: f32) {
         let deviation = (self.norm_squared / self.residual.len() as f32).sqrt();
@@ -359,7 +358,7 @@ impl<'a> Encoder<'a> {
     }
 }
 
-/// What turns the product of a query with signs into a distance.
+/// The factors that convert a query's dot product with the signs into a distance.
 struct ScanFactors {
     add: f32,
     multiply: u16,

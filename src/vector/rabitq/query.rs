@@ -1,4 +1,4 @@
-//! A query against codes.
+//! Distance estimation between a query and codes.
 
 use super::encode::{ERROR_SHARE_MIN, split_row_code};
 use super::round::{largest_size, nearest_bits};
@@ -8,19 +8,18 @@ use crate::vector::kernel::{
     codes::{Bound, ByteTable, LEVEL_MAX, LOOK_UP_MAX, Levels, Line, LookUps},
 };
 
-/// Standard deviations that a row's true distance is allowed below its estimate. A row at the very edge of the
-/// answer is lost with a chance of 3 %, others with less (RaBitQ's own choice).
+/// Default error bound of an estimate, in standard deviations, as in the RaBitQ paper. A row at the top-k boundary is lost with
+/// a probability of 3%, nearer rows with less.
 const DEVIATIONS: f32 = 1.9;
 
-/// Standard deviation of a component rounded to the grid of a row code, in steps of the grid: `1 / sqrt(12)` within it,
-/// and what components beyond its ends add.
+/// Standard deviation of a component's quantization error, in steps: `1 / sqrt(12)`, plus an allowance for clipping.
 const GRID_DEVIATION: f32 = 0.32;
 
-/// The same for a code that was made from another code: the variances of both roundings add up.
+/// The same for a requantized code, where the variances of both roundings add up.
 const REQUANTIZED_DEVIATION: f32 = 0.42;
 
-/// Rounding error of sums in `f32` at most, as a share of their terms. It counts where terms are far longer than the distance that
-/// is left of them: for rows a million times as long as the query.
+/// Maximum rounding error of an `f32` sum, relative to its terms. It matters when large terms cancel, as for rows a million
+/// times as long as the query.
 pub const ROUNDING: f32 = 1.0 / (1 << 20) as f32;
 
 /// Estimate of a row's distance by its row code.
@@ -28,14 +27,14 @@ pub const ROUNDING: f32 = 1.0 / (1 << 20) as f32;
 pub struct Estimate {
     /// The distance.
     pub distance: f32,
-    /// Standard deviation of the true distance from it.
+    /// Standard deviation of the quantization error.
     pub deviation: f32,
-    /// Largest error by rounding.
+    /// Maximum rounding error.
     pub rounding: f32,
 }
 
 impl Estimate {
-    /// The lower bound of the distance, so many standard deviations below the estimate.
+    /// The lower bound of the distance, `deviations` standard deviations below the estimate.
     #[inline]
     pub fn least(&self, deviations: f32) -> f32 {
         self.distance - deviations * self.deviation - self.rounding
@@ -44,7 +43,7 @@ impl Estimate {
 
 /// A query rotated once, ready for every cluster of every segment of its space.
 ///
-/// What it answers is bitwise the same on every processor.
+/// Results are bitwise identical on every processor.
 #[derive(Debug, Clone)]
 pub struct CodeQuery {
     placed: Box<[f32]>,
@@ -52,10 +51,10 @@ pub struct CodeQuery {
     deviations: f32,
     grid_deviation: f32,
     look_ups: LookUps,
-    /// From sums of table entries to the product of the query with bits, less its mean over all codes.
+    /// Converts a sum of table entries to the query's dot product with the bits, minus its mean over all codes.
     look_up_scale: f32,
     look_up_offset: f32,
-    /// What rounded tables add to the variance of an estimate, in units of the squared distance from a centroid.
+    /// Variance added by table rounding, in units of the squared distance from a centroid.
     look_up_variance: f32,
     levels: Levels,
     level_scale: f32,
@@ -66,22 +65,22 @@ impl CodeQuery {
     /// Places a query `[dims]` and prepares it for the fastest kernels of this processor.
     ///
     /// # Panics
-    /// Where `vector.len() != space.dims()`.
+    /// If `vector.len() != space.dims()`.
     pub fn new(space: &Space, vector: &[f32]) -> Self {
         Self::with_kernels(kernel::active(), space, vector)
     }
 
-    /// Prepares a query for the kernels named; tests compare them, everything else calls [`Self::new`].
+    /// Prepares a query for specific kernels, for tests that compare them. Other callers use [`Self::new`].
     ///
     /// # Panics
-    /// Where `vector.len() != space.dims()`.
+    /// If `vector.len() != space.dims()`.
     pub fn with_kernels(kernels: &'static Kernels, space: &Space, vector: &[f32]) -> Self {
         let mut placed = vec![0.0; space.padded_dims()];
         space.place(vector, &mut placed);
         Self::of_placed(kernels, placed)
     }
 
-    /// Prepares a query that is placed already.
+    /// Prepares an already placed query.
     pub fn placed_at(placed: Vec<f32>) -> Self {
         Self::of_placed(kernel::active(), placed)
     }
@@ -107,14 +106,13 @@ impl CodeQuery {
         }
     }
 
-    /// Changes how many standard deviations a row's distance is allowed below its estimate, 1.9 if never called:
-    /// more of them lose fewer rows and let more survive.
+    /// Sets the error bound in standard deviations (default 1.9). A larger bound improves recall and prunes less.
     #[must_use]
     pub fn with_deviations(self, deviations: f32) -> Self {
         Self { deviations, ..self }
     }
 
-    /// Allows for the larger error of row codes that were made from other codes.
+    /// Allows for the larger error of requantized row codes.
     #[must_use]
     pub fn for_requantized(self) -> Self {
         Self {
@@ -123,31 +121,31 @@ impl CodeQuery {
         }
     }
 
-    /// Standard deviations that a row's distance is allowed below its estimate.
+    /// The error bound of an estimate, in standard deviations.
     pub fn deviations(&self) -> f32 {
         self.deviations
     }
 
-    /// The query as [`Space::place`] places it: `[padded_dims]`.
+    /// The query after [`Space::place`]: `[padded_dims]`.
     pub fn placed(&self) -> &[f32] {
         &self.placed
     }
 
-    /// Tells which of the 64 rows of a scan block may be nearer than `threshold`: bit `i` for row `i`.
+    /// Returns the rows of a 64-row scan block that may be nearer than `threshold`: bit `i` for row `i`.
     ///
     /// `centroid_distance` is the squared distance of the placed query from the centroid of the block's cluster.
     ///
     /// # Panics
-    /// Where `block` is no scan block of this space's dimensions.
+    /// If `block` is not a scan block of this space's dimensions.
     #[inline(always)]
     pub fn survivors(&self, block: &[u8], centroid_distance: f32, threshold: f32) -> u64 {
         self.survivors_within(self.deviations, block, centroid_distance, threshold)
     }
 
-    /// Tells which rows may be nearer as [`Self::survivors`] does, but allows other standard deviations.
+    /// Like [`Self::survivors`], with an explicit error bound.
     ///
     /// # Panics
-    /// Where `block` is no scan block of this space's dimensions.
+    /// If `block` is not a scan block of this space's dimensions.
     #[inline(always)]
     pub fn survivors_within(
         &self,
@@ -160,34 +158,34 @@ impl CodeQuery {
             scale: self.look_up_scale,
             offset: self.look_up_offset,
             margin: deviations * (centroid_distance + self.look_up_variance).sqrt(),
-            // Twice: for the distance, and for terms of the row's that are as large.
+            // Doubled to cover both the distance and the row's terms of similar magnitude.
             limit: threshold - centroid_distance + 2.0 * ROUNDING * centroid_distance,
         };
         self.kernels.survivors(block, &self.look_ups, &bound)
     }
 
-    /// Asks memory for a row code whose [`Self::distance`] is asked for soon. Survivors lie apart, so that no processor
-    /// guesses the next one: asking for those of a block first makes them two times as fast from memory.
+    /// Prefetches a row code for [`Self::distance`]. Survivors are scattered, which defeats the hardware prefetcher;
+    /// prefetching those of a block doubles the throughput on uncached data.
     #[inline]
     pub fn prefetch(row_code: &[u8]) {
         kernel::prefetch(row_code);
     }
 
-    /// Estimates the distance of one row from its row code, of 4 or 8 bits as its length tells.
+    /// Estimates a row's distance from its row code. The code's length implies its width, 4 or 8 bits.
     ///
     /// `centroid_distance` is the squared distance of the placed query from the centroid of the row's cluster.
     ///
     /// # Panics
-    /// Panics where `row_code` is no row code of this space's dimensions.
+    /// If `row_code` is not a row code of this space's dimensions.
     #[inline(always)]
     pub fn distance(&self, row_code: &[u8], centroid_distance: f32) -> f32 {
         self.estimate(row_code, centroid_distance).distance
     }
 
-    /// Estimates the distance of one row as [`Self::distance`] does, and how far off that may be.
+    /// Like [`Self::distance`], but also returns the error bounds.
     ///
     /// # Panics
-    /// Panics where `row_code` is no row code of this space's dimensions.
+    /// If `row_code` is not a row code of this space's dimensions.
     #[inline(always)]
     pub fn estimate(&self, row_code: &[u8], centroid_distance: f32) -> Estimate {
         let (codes, add, multiply) = split_row_code(row_code);
@@ -196,7 +194,7 @@ impl CodeQuery {
         } else {
             (self.kernels.product_4(&self.levels, codes), 15)
         };
-        // Codes count from 0; the grid they stand for lies around 0.
+        // Codes are unsigned, but their grid is centred on 0.
         let centred =
             (2 * product - code_sum * self.level_sum) as f64 * f64::from(0.5 * self.level_scale);
         let distance =
@@ -209,11 +207,10 @@ impl CodeQuery {
     }
 }
 
-/// Rounds what the bits of each byte contribute to the product of the query with the bits of a code, in units of
-/// the scale returned.
+/// Quantizes each code byte's contribution to the dot product with the query, in units of the returned scale.
 fn byte_tables(placed: &[f32]) -> (Vec<ByteTable>, f32) {
     let bytes = placed.as_chunks::<8>().0;
-    // Each part is off by half a unit at most: two of them or three are looked up as one.
+    // Each part is off by at most half a unit, and a lookup combines two or three.
     let look_up_max = f32::from(LOOK_UP_MAX) - 1.5;
     let scale = largest_look_up(bytes) / look_up_max;
     let units = inverse(scale);
@@ -225,7 +222,7 @@ fn byte_tables(placed: &[f32]) -> (Vec<ByteTable>, f32) {
     (tables.collect(), scale)
 }
 
-/// The widest range that the sum of one look-up has, of those of any instruction set.
+/// The widest value range of a single lookup on any instruction set.
 fn largest_look_up(bytes: &[[f32; 8]]) -> f32 {
     let range = |q: &[f32]| q.iter().map(|q| q.abs()).sum::<f32>();
     let within = bytes.iter().map(|q| range(&q[..6]).max(range(&q[4..])));
@@ -235,7 +232,7 @@ fn largest_look_up(bytes: &[[f32; 8]]) -> f32 {
     within.chain(across).fold(0.0, f32::max)
 }
 
-/// Sums of the components chosen by the bits of an index, above the least such sum.
+/// Subset sums of the components, indexed by bit mask and relative to the smallest sum.
 #[inline]
 fn rounded_sums<const N: usize, const ENTRIES: usize>(q: [f32; N], units: f32) -> [u8; ENTRIES] {
     let mut sums = [0.0; ENTRIES];
@@ -249,7 +246,7 @@ fn rounded_sums<const N: usize, const ENTRIES: usize>(q: [f32; N], units: f32) -
     sums.map(|sum| nearest_bits(sum) as u8)
 }
 
-/// Sixteen times the mean entry: what a code of random bits adds to its sum.
+/// Sixteen times the mean entry, which is the expected contribution of a random byte.
 fn sixteen_means(table: &ByteTable) -> u32 {
     let sum = |entries: &[u8]| entries.iter().map(|entry| u32::from(*entry)).sum::<u32>();
     sum(&table.low) + 4 * (sum(&table.middle) + sum(&table.high))
@@ -268,7 +265,7 @@ fn sum_of_line(Line(levels): &Line<[i16; 32]>) -> i64 {
     i64::from(levels.iter().map(|level| i32::from(*level)).sum::<i32>())
 }
 
-/// `1 / scale`, or 0 where that is next to nothing.
+/// `1 / scale`, or 0 if `scale` is zero or subnormal.
 fn inverse(scale: f32) -> f32 {
     if scale < f32::MIN_POSITIVE {
         0.0

@@ -1,12 +1,12 @@
 //! A random rotation that costs `n log n`: four rounds of sign flips and Walsh-Hadamard transforms.
 //!
-//! Of `n` components, let `w` be the largest power of two up to `n`. Round `j` of 0 to 3
+//! For `n` components, let `w` be the largest power of two up to `n`. Round `j` of 0 to 3
 //! 1. flips component `i` where bit `i % 64` of `word(j * n / 64 + i / 64)` is set;
 //! 2. transforms the first `w` components where `j` is even, the last `w` where it is odd, by the orthonormal
 //!    Walsh-Hadamard matrix in its natural order;
 //! 3. where `w < n`, replaces the halves `(u, v)` by `((u + v) / sqrt 2, (u - v) / sqrt 2)`.
 //!
-//! `word(k)` is output `k` of splitmix64 started at the seed, so that the seed says everything:
+//! `word(k)` is output `k` of splitmix64, so the seed fully determines the rotation:
 //!
 //! ```text
 //! z = seed + (k + 1) * 0x9e3779b97f4a7c15        modulo 2^64, as all of this
@@ -15,8 +15,8 @@
 //! word(k) = z ^ (z >> 31)
 //! ```
 //!
-//! Every step is a rotation or a reflection: lengths and angles stay. Its additions are the same in any
-//! width of registers, so that machines agree to the last bit.
+//! Every step is a rotation or a reflection and preserves lengths and angles. The additions do not depend on register width, so
+//! results are bitwise identical across machines.
 
 use std::f32::consts::FRAC_1_SQRT_2;
 

@@ -1,29 +1,29 @@
-//! Rounding, and what else is done to each component, without a call or a branch.
+//! Branch-free, inlinable rounding and other per-component operations.
 
-/// From `2^23` on an `f32` has no room for fractions; half as much again leaves room for negative numbers.
+/// `1.5 * 2^23`: an `f32` has no fractional bits from `2^23` on, and the extra half leaves room for negative numbers.
 const NO_FRACTIONS: f32 = 12_582_912.0;
 
-/// Rounds to the nearest integer, ties to even; exact for sizes up to `2^22`.
+/// Rounds to the nearest integer, ties to even; exact for magnitudes up to `2^22`.
 #[inline]
 pub(super) fn nearest(x: f32) -> f32 {
     x + NO_FRACTIONS - NO_FRACTIONS
 }
 
-/// The same as an integer in two's complement, of which the low 16 bits count.
+/// Like `nearest`, but returns a two's complement integer in the low 16 bits.
 #[inline]
 pub(super) fn nearest_bits(x: f32) -> u32 {
     (x + NO_FRACTIONS).to_bits()
 }
 
-/// The largest of the numbers without their signs; 0 where there are none.
+/// The largest absolute value; 0 for an empty slice.
 #[inline(always)]
 pub(super) fn largest_size(numbers: &[f32]) -> f32 {
-    // Without signs, bits are ordered as numbers are, and the order in which integers are compared is free.
+    // Non-negative floats order like their bits, and the compiler may reorder an integer maximum.
     let sizes = numbers.iter().map(|x| x.abs().to_bits().cast_signed());
     f32::from_bits(sizes.fold(0, i32::max).cast_unsigned())
 }
 
-/// The `f32` whose upper half a `bf16` is.
+/// Widens a `bf16` to an `f32`.
 pub(super) fn from_bf16(half: u16) -> f32 {
     f32::from_bits(u32::from(half) << 16)
 }
@@ -34,7 +34,7 @@ pub(super) fn nearest_bf16(x: f32) -> u16 {
     ((bits + 0x7fff + (bits >> 16 & 1)) >> 16) as u16
 }
 
-/// Rounds a finite number that is not negative up to a `bf16`.
+/// Rounds a finite, non-negative number up to a `bf16`.
 pub(super) fn upper_bf16(x: f32) -> u16 {
     ((x.to_bits() + 0xffff) >> 16) as u16
 }

@@ -1,34 +1,33 @@
-//! The space that codes, centroids and queries lie in.
+//! The coordinate space of codes, centroids and queries.
 
 use super::rotation::Rotation;
 use crate::types::DistanceMetric;
 use crate::vector::kernel::{self, codes::DIMS_STEP};
 
-/// Longest vector that is placed as it is: the squares and products of such lengths are far from the ends
-/// of `f32`.
+/// Maximum norm of a placed vector, which keeps squares and products well within the range of `f32`.
 const LENGTH_MAX: f64 = (1_u64 << 50) as f64;
 
-/// Where vectors lie once centred and rotated.
+/// A transform that centres and rotates (*places*) vectors.
 ///
-/// Two spaces of the same arguments place vectors at the same bits, on any machine.
+/// Spaces with the same parameters produce bitwise identical vectors on any machine.
 #[derive(Debug, Clone)]
 pub struct Space {
     metric: DistanceMetric,
     seed: u64,
     mean: Box<[f32]>,
     rotation: Rotation,
-    /// Where the zero vector lies: the distance of a placed vector from here is its own length.
+    /// The placed zero vector. A placed vector's distance from it is the vector's original norm.
     origin: Box<[f32]>,
 }
 
 impl Space {
-    /// Makes the space of vectors of `dims` components, 1 or more.
+    /// Creates a space for vectors of `dims` components, at least 1.
     ///
-    /// `mean` `[dims]` is about the mean of the vectors to come, normalised under cosine; codes are the more
-    /// exact the better it fits. `seed` picks the rotation.
+    /// `mean` `[dims]` approximates the mean of the data, normalised under cosine; a better fit yields more accurate codes.
+    /// `seed` determines the rotation.
     ///
     /// # Panics
-    /// Where `mean.len() != dims` or `dims` is 0.
+    /// If `mean.len() != dims` or `dims` is 0.
     pub fn new(metric: DistanceMetric, dims: usize, seed: u64, mean: &[f32]) -> Self {
         assert!(dims > 0, "a space has one dimension at least");
         assert_eq!(mean.len(), dims, "a mean has a component a dimension");
@@ -46,17 +45,17 @@ impl Space {
         space
     }
 
-    /// Whether another space differs from this one in its mean at most: then vectors lie [`Self::shift_from`] it apart.
+    /// Whether the spaces differ at most in their mean, so that [`Self::shift_from`] translates between them.
     pub fn is_parallel(&self, other: &Self) -> bool {
         (self.metric, self.seed, self.dims()) == (other.metric, other.seed, other.dims())
     }
 
-    /// Place of the zero vector, `[padded_dims]`.
+    /// The placed zero vector, `[padded_dims]`.
     pub fn origin(&self) -> &[f32] {
         &self.origin
     }
 
-    /// Translation from a parallel space, `[padded_dims]`: it is added to vectors placed there.
+    /// The translation to add to vectors placed in a parallel space, `[padded_dims]`.
     pub fn shift_from(&self, other: &Self) -> Vec<f32> {
         let origins = self.origin.iter().zip(&other.origin);
         origins.map(|(here, there)| here - there).collect()
@@ -67,12 +66,12 @@ impl Space {
         self.metric
     }
 
-    /// What picked the rotation.
+    /// The seed of the rotation.
     pub fn seed(&self) -> u64 {
         self.seed
     }
 
-    /// What is subtracted from a vector, `[dims]`.
+    /// The mean subtracted from every vector, `[dims]`.
     pub fn mean(&self) -> &[f32] {
         &self.mean
     }
@@ -89,11 +88,11 @@ impl Space {
 
     /// Normalises `vector` `[dims]` under cosine, subtracts the mean and rotates: `out` is `[padded_dims]`.
     ///
-    /// Components are finite. What lies farther than 2^50 from the mean is drawn in to that distance: it keeps its
-    /// direction, and stays farther than anything that lies nearer.
+    /// Components must be finite. A vector farther than 2^50 from the mean is clamped to that distance: it keeps its direction
+    /// and stays farther out than any unclamped vector.
     ///
     /// # Panics
-    /// Where `vector` or `out` has another length.
+    /// If `vector` or `out` has the wrong length.
     pub fn place(&self, vector: &[f32], out: &mut [f32]) {
         assert_eq!(vector.len(), self.dims(), "a vector of the space");
         assert_eq!(out.len(), self.padded_dims(), "a vector of padded length");
@@ -132,11 +131,11 @@ impl Space {
         }
     }
 
-    /// What a row's distance has beyond the squared euclidean distance in this space.
+    /// The metric-specific offset added to a row's squared euclidean distance.
     pub(super) fn distance_offset(&self, placed: &[f32]) -> f32 {
         match self.metric {
             DistanceMetric::EuclideanSquared => 0.0,
-            // The zero vector is 1 from every unit vector here, and shall be as far as a right angle: 2.
+            // The zero vector is at distance 1 from every unit vector, but must score as orthogonal: 2.
             DistanceMetric::Cosine => f32::from(u8::from(placed == &*self.origin)),
             DistanceMetric::DotProduct => {
                 let mut norm_squared = [0.0];
@@ -147,7 +146,7 @@ impl Space {
     }
 }
 
-/// The length of a vector; infinite where a component is.
+/// The length of a vector; infinite if a component is.
 fn length(vector: &[f32]) -> f64 {
     const SAFE: std::ops::RangeInclusive<f32> = 1e-18..=1e36;
     let mut norm_squared = [0.0];

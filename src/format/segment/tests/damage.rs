@@ -1,4 +1,4 @@
-//! Damage, and strangers' bytes with right hashes: told, and never a panic.
+//! Corrupt input, and malformed input with valid checksums, must be reported without a panic.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -6,7 +6,7 @@ use super::*;
 use crate::error::ErrorKind;
 use crate::format::frame::{self, ObjectKind};
 
-/// The footer's bytes, and how many of them stand before its payload.
+/// A small segment and the bytes of its footer.
 fn small_footer() -> (SealedSegment, Vec<u8>) {
     let types = [
         AttributeType::Scalar(ScalarType::String),
@@ -46,7 +46,7 @@ fn footer_with_any_flipped_byte_or_cut_is_corrupted() {
     }
 }
 
-/// A stranger's footer has right hashes; it may be refused or mean something, but it must not panic.
+/// A malformed footer with valid checksums may be accepted or rejected, but must not cause a panic.
 #[test]
 fn footer_with_right_hash_and_strange_payload_does_not_panic() {
     let (sealed, good) = small_footer();

@@ -1,4 +1,4 @@
-//! Segments, sealed and read back in every way.
+//! Segment round-trip tests.
 
 #![allow(clippy::unwrap_used, clippy::indexing_slicing)]
 
@@ -21,7 +21,7 @@ use crate::types::{
     Value, VectorElement,
 };
 
-/// Small numbers from a seed, the same on every machine.
+/// A seeded RNG with the same output on every machine.
 struct Seed(u64);
 
 impl Seed {
@@ -57,7 +57,7 @@ fn scalar(seed: &mut Seed, kind: ScalarType) -> Value {
     }
 }
 
-/// A value of a type, or null now and then.
+/// A random value of a type, occasionally null.
 fn value(seed: &mut Seed, kind: AttributeType) -> Value {
     if seed.below(5) == 0 {
         return Value::Null;
@@ -83,7 +83,7 @@ fn value(seed: &mut Seed, kind: AttributeType) -> Value {
         AttributeType::Vector { dims, element } => {
             let numbers = (0..dims).map(|_| match element {
                 VectorElement::F32 => seed.below(1 << 24) as f32 / 1e5 - 80.0,
-                // Both widths hold these.
+                // Exactly representable in both types.
                 VectorElement::F16 | VectorElement::I8 => seed.below(256) as f32 - 128.0,
             });
             Value::Vector(numbers.collect())
@@ -109,7 +109,7 @@ fn schema(kind: IdKind, attributes: &[AttributeType]) -> NamespaceSchema {
         ..NamespaceSchema::default()
     };
     for (at, attribute) in attributes.iter().enumerate() {
-        // Names in another order than the numbers, and with what Parquet gives a meaning to.
+        // Names sort differently from the numbers and contain characters that are special in Parquet.
         let name = format!("{}.at tribute \"{at}\"", (b'z' - at as u8 % 26) as char);
         schema.add(&name, *attribute, true).unwrap();
         if at % 3 == 0 {
@@ -154,7 +154,7 @@ fn attrs(schema: &NamespaceSchema) -> Vec<AttrId> {
     attrs
 }
 
-/// Rows in no order, in batches of about `batch_rows`.
+/// Shuffled rows, in batches of about `batch_rows`.
 fn batches(schema: &NamespaceSchema, rows: u64, batch_rows: u64, seed: u64) -> Vec<RecordBatch> {
     let mut seed = Seed(seed);
     let kind = schema.id_kind.unwrap();
@@ -186,7 +186,7 @@ struct Sample {
     footer: Footer,
 }
 
-/// Seals random rows; `rows` of the sample are those expected back, in order.
+/// Seals random rows; the sample's `rows` are the expected output, in order.
 fn sample(kind: IdKind, attributes: &[AttributeType], n_rows: u64, seed: u64) -> Sample {
     let schema = schema(kind, attributes);
     let batches = batches(&schema, n_rows, 700, seed);

@@ -1,4 +1,4 @@
-//! What was sealed is found again, whole and in part.
+//! Full and partial reads of sealed segments.
 
 use arrow::array::Array;
 
@@ -43,7 +43,7 @@ fn seal_every_type_reads_back_the_same_rows() {
     }
 }
 
-/// As a load writes them: then they are not copied.
+/// Sorted batches, as from a bulk load, take the zero-copy path.
 #[test]
 fn seal_of_large_batches_in_order_makes_the_same_segment_as_of_shuffled_rows() {
     for kind in kinds() {
@@ -136,7 +136,7 @@ fn column_read_of_missing_attribute_leaves_it_out() {
     let found = joined(&read(&sample, &[missing], true, None));
     assert_eq!(found.num_columns(), 1);
     assert_eq!(rows::value_at(&found, missing, 3), Value::Null);
-    // Nothing of the file is needed.
+    // Needs no bytes from the file.
     let found = joined(&read(&sample, &[missing], false, Some(&[2, 9])));
     assert_eq!((found.num_columns(), found.num_rows()), (1, 2));
 }

@@ -1,14 +1,14 @@
-//! Index files made again, for attributes that filters may name now.
+//! Index rebuilds for newly filterable attributes.
 
 use super::*;
 use crate::error::ErrorKind;
 use crate::lsm::{Deletions, Segment, SegmentId};
 use crate::types::WalSeq;
 
-/// Whether filters may name an attribute, by its number.
+/// Whether an attribute is filterable, by attribute number.
 type IsOn = fn(u32) -> bool;
 
-/// The schema with filters on every attribute of which `is_on` says so, by its number.
+/// A copy of the schema in which the attributes selected by `is_on` are filterable.
 fn filtering(schema: &NamespaceSchema, is_on: impl Fn(u32) -> bool) -> NamespaceSchema {
     let mut schema = schema.clone();
     for attribute in schema.attributes.values_mut() {
@@ -17,7 +17,7 @@ fn filtering(schema: &NamespaceSchema, is_on: impl Fn(u32) -> bool) -> Namespace
     schema
 }
 
-/// The segment that a state names once `sealed` is uploaded.
+/// The segment as a state references it once `sealed` is uploaded.
 fn named(sealed: &SealedSegment) -> Segment {
     Segment {
         id: SegmentId {
@@ -87,14 +87,14 @@ fn attributes_without_an_index_are_those_with_values_that_filters_could_not_name
     ];
     let mut all = schema(IdKind::Uint, &types);
     let batches = batches(&all, 90, 700, 3);
-    // Known since, in no row.
+    // An attribute added later, with no values.
     all.add("later", types[0], true).unwrap();
     let off = filtering(&all, |_| false);
     let old = seal(&batches, &off).unwrap();
     let ids: Vec<AttrId> = attrs(&off);
     let (int, texts) = (ids[0], ids[1]);
     assert_eq!(old.unindexed, [int, texts]);
-    // What was dropped since stays without, although its column is still there.
+    // A dropped attribute stays unindexed, although its column remains.
     let mut now = filtering(&all, |_| true);
     now.attributes.retain(|_, attribute| attribute.id != texts);
     let made = again(&old, &now).unwrap();

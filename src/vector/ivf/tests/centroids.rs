@@ -10,7 +10,7 @@ fn distance(a: &[f32], b: &[f32]) -> f32 {
     a.iter().zip(b).map(|(a, b)| (a - b) * (a - b)).sum()
 }
 
-/// Assigns rows and returns the mean squared distance from their centroids, and from the nearest ones there are.
+/// Returns the mean squared distance of rows from their assigned centroids, and from the true nearest ones.
 fn errors(tree: &Tree, rows: &[f32]) -> (f32, f32) {
     let mut assigned = Vec::new();
     tree.assign(rows, &mut assigned);
@@ -67,7 +67,7 @@ fn centroids_that_equal_rows_have_no_use_for_go_to_other_rows() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
-    /// Equal rows, fewer rows than clusters, a single row: there are centroids, and each row gets one of them.
+    /// Covers identical rows, fewer rows than clusters, and a single row.
     #[test]
     fn rows_however_few_and_alike_are_all_assigned(
         rows in 1_usize..300,

@@ -1,4 +1,4 @@
-//! Clusters found in seeded rows, and searches through them beside exact ones.
+//! Tests of clustering on seeded data, and of IVF search against exact search.
 
 mod centroids;
 mod search;
@@ -13,7 +13,7 @@ fn clumps(rows: usize, dims: usize, clumps: usize, seed: u64) -> Vec<f32> {
     for row in 0..rows {
         let clump = row * clumps / rows;
         let centre = &centres[clump * dims..(clump + 1) * dims];
-        // Each has a few directions of its own: components far from each other vary together.
+        // Each clump has a few principal directions, so distant components are correlated.
         let weights = numbers.take(6);
         let noise = numbers.take(dims);
         out.extend((0..dims).map(|dim| {

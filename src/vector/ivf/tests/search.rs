@@ -32,7 +32,7 @@ fn make(metric: DistanceMetric, vectors: &[f32], dims: usize) -> Made {
     make_beside(None, metric, vectors, dims)
 }
 
-/// Makes an index that takes over the centroids of another.
+/// Builds an index that reuses the centroids of `other`.
 fn make_beside(other: Option<&Made>, metric: DistanceMetric, vectors: &[f32], dims: usize) -> Made {
     make_with(RowCodeBits::Eight, other, metric, vectors, dims)
 }
@@ -68,7 +68,7 @@ fn make_with(
     }
 }
 
-/// Thirds of a range, one after the other.
+/// Processes a range serially in three parts.
 struct Thirds;
 
 impl Parts for Thirds {
@@ -89,7 +89,7 @@ impl Made {
     }
 }
 
-/// An index to search in for a query.
+/// Prepares a query against an index.
 fn searched(made: &Made, query: &[f32], matching: usize) -> Searched {
     let query = CodeQuery::new(
         &made.space,
@@ -103,7 +103,7 @@ fn searched(made: &Made, query: &[f32], matching: usize) -> Searched {
     }
 }
 
-/// Searches some indexes together; a filter is a bitmap for each, or none.
+/// Searches several indexes together, with an optional filter bitmap for each.
 fn search(
     made: &[&Made],
     query: &[f32],
@@ -163,7 +163,7 @@ fn is_in(bitmap: &[u64], row: u32) -> bool {
     bitmap[row as usize / 64] >> (row % 64) & 1 == 1
 }
 
-/// Bits of the rows for which `test` holds.
+/// Builds a bitmap of the rows that satisfy `test`.
 fn bitmap(rows: usize, test: impl Fn(usize) -> bool) -> Vec<u64> {
     let word = |start: usize| {
         (0..64).fold(0, |word, bit| {
@@ -176,14 +176,14 @@ fn bitmap(rows: usize, test: impl Fn(usize) -> bool) -> Vec<u64> {
 const ROWS: usize = 30_000;
 const DIMS: usize = 70;
 
-/// Rows in clumps, 50 vectors more of the same clumps, and the rows' index.
+/// Clumped rows, their index, and 50 held-out queries from the same clumps.
 struct Sample {
     vectors: Vec<f32>,
     queries: Vec<f32>,
     made: Made,
 }
 
-/// The sample under a metric: made once, since many tests look at it.
+/// The fixture for a metric, built once and shared between tests.
 fn sample(metric: DistanceMetric) -> &'static Sample {
     static SAMPLES: [OnceLock<Sample>; 3] = [const { OnceLock::new() }; 3];
     SAMPLES[metric as usize].get_or_init(|| {
@@ -247,7 +247,7 @@ fn search_under_filters_of_any_share_finds_matches_alone_and_never_too_few() {
     }
 }
 
-/// What fits in one index is found as well when it lies in several, each centred on a mean of its own.
+/// Splitting the rows across indexes with different means does not reduce recall.
 #[test]
 fn search_over_indexes_of_several_spaces_finds_the_nearest_of_all() {
     for metric in DistanceMetric::ALL {
@@ -277,7 +277,7 @@ fn search_over_indexes_of_several_spaces_finds_the_nearest_of_all() {
     }
 }
 
-/// A few rows of all clumps make one wide cluster: nothing is near its centroid, and its rows are to be found.
+/// A few rows from every clump form one wide cluster, whose centroid is far from any query.
 #[test]
 fn search_of_an_index_of_one_wide_cluster_beside_others_finds_its_rows() {
     let vectors = clumps(2 * ROWS, DIMS, 5, 3);
@@ -328,21 +328,21 @@ fn search_whose_near_rows_do_not_match_goes_on_to_those_that_do() {
     assert!(recall(made, vectors, query, 10, Some(&filter)) >= 0.9);
 }
 
-/// How many clusters a search for 10 rows names at first.
+/// The number of clusters in the first round of a top-10 search.
 fn first_clusters(made: &Made, query: &[f32], matching: usize) -> usize {
     let searched = searched(made, query, matching);
     let mut search = Search::new(vec![searched], 10);
     search.clusters().unwrap().len()
 }
 
-/// Nobody says how many clusters to look into: the data does.
+/// The probe count adapts to the data without configuration.
 #[test]
 fn search_in_noise_looks_into_most_clusters_and_in_clumps_into_few() {
     let noise = Numbers(5).take(ROWS * DIMS);
     let queries = Numbers(6).take(20 * DIMS);
     let made = make(EuclideanSquared, &noise, DIMS);
     assert!(first_clusters(&made, &queries[..DIMS], ROWS) > made.clusters.len() / 2);
-    // Who may miss half of them looks into fewer.
+    // A miss rate of 0.5 needs fewer probes.
     let searched = Searched {
         missed: 0.5,
         ..searched(&made, &queries[..DIMS], ROWS)
@@ -373,7 +373,7 @@ fn search_where_no_row_matches_names_no_cluster() {
 
 #[test]
 fn rows_of_each_cluster_ascend_and_are_not_too_many() {
-    // Equal rows cannot be told apart, and still are no cluster of their own size.
+    // Identical rows cannot be separated, but the cluster size limit still applies.
     let mut vectors = clumps(ROWS, DIMS, 100, 2);
     vectors[..10_000 * DIMS].fill(0.5);
     let made = make(EuclideanSquared, &vectors, DIMS);
@@ -408,7 +408,7 @@ fn bound_of_each_cluster_is_below_the_distances_of_its_rows() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
-    /// However few rows there are, and however alike.
+    /// Covers tiny indexes and duplicate rows.
     #[test]
     fn search_for_more_rows_than_there_are_finds_each_once(
         rows in 0_usize..200,

@@ -1,4 +1,4 @@
-//! AVX2 with FMA: 16-entry look-ups, 32 rows a register.
+//! AVX2 with FMA: 16-entry lookups, 32 rows per register.
 
 use std::arch::x86_64::{
     __m128i, __m256, __m256i, _CMP_LT_OQ, _mm_loadu_si128, _mm256_add_epi8, _mm256_add_epi16,
@@ -22,7 +22,7 @@ pub(in crate::vector::kernel) static AVX2: CodeKernels = CodeKernels {
     product_8,
 };
 
-/// Lines of tables, of two planes each, after which sums may not fit 16 bits.
+/// Table lines, of two planes each, after which the 16-bit sums may overflow.
 const LINES_A_FLUSH: usize = 256;
 
 #[target_feature(enable = "avx2,fma")]
@@ -56,7 +56,7 @@ fn survivors(
     survivors
 }
 
-/// Sums of rows, 8 a register, in order.
+/// Sums of rows, 8 per register, in order.
 #[inline]
 #[target_feature(enable = "avx2,fma")]
 fn sums(planes: &[[[u8; 64]; 2]], look_ups: &[Line<[u8; 64]>]) -> [__m256i; 8] {
@@ -81,7 +81,7 @@ fn sums(planes: &[[[u8; 64]; 2]], look_ups: &[Line<[u8; 64]>]) -> [__m256i; 8] {
 struct Sums16 {
     /// Lanes of two bytes each, added as one number: wraps around.
     both: __m256i,
-    /// The upper bytes alone, by which `both` is corrected in the end.
+    /// The upper bytes alone, used to correct `both` at the end.
     upper: __m256i,
 }
 
@@ -146,7 +146,7 @@ fn survivors_8(
     error: __m256,
     bound: &Bound,
 ) -> u8 {
-    // SAFETY: the array holds the 32 bytes read, and the load asks for no alignment.
+    // SAFETY: the array holds the 32 bytes read, and the load requires no alignment.
     let add = unsafe { _mm256_loadu_ps(add.as_ptr().cast()) };
     let t = _mm256_fmadd_ps(
         _mm256_cvtepi32_ps(sums),
@@ -194,7 +194,7 @@ fn product_8(levels: &[Line<[i16; 32]>], codes: &[u8]) -> i64 {
 #[inline]
 #[target_feature(enable = "avx2,fma")]
 fn add_products(sums: __m256i, levels: &[i16; 16], codes: __m256i) -> __m256i {
-    // SAFETY: the array holds the 32 bytes read, and the load asks for no alignment.
+    // SAFETY: the array holds the 32 bytes read, and the load requires no alignment.
     let levels = unsafe { _mm256_loadu_si256(levels.as_ptr().cast()) };
     _mm256_add_epi32(sums, _mm256_madd_epi16(levels, codes))
 }
@@ -221,14 +221,14 @@ fn sum_lanes([a, b]: [__m256i; 2]) -> i64 {
 #[inline]
 #[target_feature(enable = "avx2,fma")]
 fn load(bytes: &[u8; 32]) -> __m256i {
-    // SAFETY: the array holds the 32 bytes read, and the load asks for no alignment.
+    // SAFETY: the array holds the 32 bytes read, and the load requires no alignment.
     unsafe { _mm256_loadu_si256(bytes.as_ptr().cast()) }
 }
 
 #[inline]
 #[target_feature(enable = "avx2,fma")]
 fn load_half(bytes: &[u8; 16]) -> __m128i {
-    // SAFETY: the array holds the 16 bytes read, and the load asks for no alignment.
+    // SAFETY: the array holds the 16 bytes read, and the load requires no alignment.
     unsafe { _mm_loadu_si128(bytes.as_ptr().cast()) }
 }
 
@@ -238,7 +238,7 @@ fn broadcast(table: &[u8; 16]) -> __m256i {
     _mm256_broadcastsi128_si256(load_half(table))
 }
 
-/// Of each `u32` the lower `bf16`, then the upper one: a `bf16` is the upper half of an `f32`.
+/// Unpacks the lower and upper `bf16` of each `u32`; a `bf16` is the upper half of an `f32`.
 #[inline]
 #[target_feature(enable = "avx2,fma")]
 fn bf16_pair(halves: &[u8; 32]) -> (__m256, __m256) {

@@ -1,7 +1,7 @@
-//! AVX-512 with VBMI: 64-entry look-ups, 64 rows a register.
+//! AVX-512 with VBMI: 64-entry lookups, 64 rows per register.
 //!
-//! A look-up takes the low 6 bits of each byte. Of three planes at a time, those are looked up as they lie;
-//! the upper 2 bits of all three make the index of a fourth look-up.
+//! A lookup uses the low 6 bits of each byte. Planes are processed in threes: one direct lookup each, and a fourth indexed by
+//! the upper 2 bits of all three.
 
 use std::arch::x86_64::{
     __m256i, __m512, __m512i, _CMP_LT_OQ, _mm256_loadu_si256, _mm512_add_epi8, _mm512_add_epi16,
@@ -25,13 +25,13 @@ pub(in crate::vector::kernel) static AVX512_VBMI: CodeKernels = CodeKernels {
     product_8,
 };
 
-/// Three planes' worth of steps after which sums may not fit 16 bits.
+/// Steps, of three planes each, after which the 16-bit sums may overflow.
 const STEPS_A_FLUSH: usize = 256;
 
 /// The bits of `a` where `mask` is set, those of `b` elsewhere.
 const SELECT: i32 = 0xca;
 
-/// Four tables for three planes: one by the low bits of each, one by the high bits of all.
+/// Builds four tables per three planes: one for the low bits of each, one for their combined high bits.
 fn look_ups(tables: &[ByteTable]) -> LookUps {
     const ABSENT: ByteTable = ByteTable {
         low: [0; 16],
@@ -49,7 +49,7 @@ fn look_ups(tables: &[ByteTable]) -> LookUps {
     lines.into()
 }
 
-/// The table by 6 bits that adds those by the first 4 and by the last 2.
+/// Builds a 6-bit table by adding the tables for the first 4 and the last 2 bits.
 fn added(first: &[u8; 16], last: &[u8; 4]) -> Line<[u8; 64]> {
     let mut line = [0; 64];
     for (entries, last) in line.as_chunks_mut::<16>().0.iter_mut().zip(last) {
@@ -90,12 +90,12 @@ fn survivors(
     survivors
 }
 
-/// Sums of rows, 16 a register, in order.
+/// Sums of rows, 16 per register, in order.
 #[inline]
 #[target_feature(enable = "avx512f,avx512bw,avx512vbmi")]
 fn sums(planes: &[[u8; 64]], tables: &[[Line<[u8; 64]>; 4]]) -> [__m512i; 4] {
     // Lanes of 16 bits have two bytes each. `both` adds them as one number and wraps around; `upper` adds the
-    // upper bytes alone, by which `both` is corrected in the end.
+    // upper bytes alone, to correct `both` at the end.
     let (mut both, mut upper) = (_mm512_setzero_si512(), _mm512_setzero_si512());
     let (triples, rest) = planes.as_chunks::<3>();
     for (planes, tables) in triples.iter().zip(tables) {
@@ -144,7 +144,7 @@ fn look_up(planes: &[[u8; 64]; 3], tables: &[Line<[u8; 64]>; 4]) -> __m512i {
     )
 }
 
-/// The same of the one or two planes after the last three.
+/// Like `look_up`, for the one or two remaining planes.
 #[inline]
 #[target_feature(enable = "avx512f,avx512bw,avx512vbmi")]
 fn look_up_rest(
@@ -177,7 +177,7 @@ fn survivors_16(
     error: __m512,
     bound: &Bound,
 ) -> u16 {
-    // SAFETY: the array holds the 64 bytes read, and the load asks for no alignment.
+    // SAFETY: the array holds the 64 bytes read, and the load requires no alignment.
     let add = unsafe { _mm512_loadu_ps(add.as_ptr().cast()) };
     let t = _mm512_fmadd_ps(
         _mm512_cvtepi32_ps(sums),
@@ -210,7 +210,7 @@ fn product_8(levels: &[Line<[i16; 32]>], codes: &[u8]) -> i64 {
     sum_lanes(sums)
 }
 
-/// Of each 16 bits the first 4 in the lower half of the register, the next 4 in the upper half.
+/// Extracts the first nibble of each 16-bit lane in the lower half of the register, and the second in the upper half.
 #[inline]
 #[target_feature(enable = "avx512f,avx512bw,avx512vbmi")]
 fn low_nibbles(codes: __m512i) -> __m512i {
@@ -222,7 +222,7 @@ fn low_nibbles(codes: __m512i) -> __m512i {
 #[inline]
 #[target_feature(enable = "avx512f,avx512bw,avx512vbmi")]
 fn add_products(sums: __m512i, levels: &Line<[i16; 32]>, codes: __m512i) -> __m512i {
-    // SAFETY: the array holds the 64 bytes read, and the load asks for no alignment.
+    // SAFETY: the array holds the 64 bytes read, and the load requires no alignment.
     let levels = unsafe { _mm512_loadu_si512(levels.0.as_ptr().cast()) };
     _mm512_add_epi32(sums, _mm512_madd_epi16(levels, codes))
 }
@@ -239,18 +239,18 @@ fn sum_lanes(sums: __m512i) -> i64 {
 #[inline]
 #[target_feature(enable = "avx512f,avx512bw,avx512vbmi")]
 fn load(bytes: &[u8; 64]) -> __m512i {
-    // SAFETY: the array holds the 64 bytes read, and the load asks for no alignment.
+    // SAFETY: the array holds the 64 bytes read, and the load requires no alignment.
     unsafe { _mm512_loadu_si512(bytes.as_ptr().cast()) }
 }
 
 #[inline]
 #[target_feature(enable = "avx512f,avx512bw,avx512vbmi")]
 fn load_half(bytes: &[u8; 32]) -> __m256i {
-    // SAFETY: the array holds the 32 bytes read, and the load asks for no alignment.
+    // SAFETY: the array holds the 32 bytes read, and the load requires no alignment.
     unsafe { _mm256_loadu_si256(bytes.as_ptr().cast()) }
 }
 
-/// Of each `u32` the lower `bf16`, then the upper one: a `bf16` is the upper half of an `f32`.
+/// Unpacks the lower and upper `bf16` of each `u32`; a `bf16` is the upper half of an `f32`.
 #[inline]
 #[target_feature(enable = "avx512f,avx512bw,avx512vbmi")]
 fn bf16_pair(halves: &[u8; 64]) -> (__m512, __m512) {

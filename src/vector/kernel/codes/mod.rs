@@ -1,6 +1,6 @@
 //! Sums over quantized vectors: the scan of one-bit codes, 64 rows at a time, and products with row codes.
 //!
-//! Owns: the bytes of a scan block, the look-up tables and integer planes of a query, and what is summed.
+//! Owns: the scan block layout, a query's lookup tables and integer planes, and the sums over them.
 //! Must not know: metrics, centroids, how codes are made. Read first: `scalar.rs`, the specification.
 //!
 //! A scan block holds 64 rows of `dims` dimensions, `dims` a multiple of 64, little-endian:
@@ -12,8 +12,8 @@
 //! | 64 x `bf16` | `multiply` |
 //! | 64 x `bf16` | `error` |
 //!
-//! Rows lie so that no instruction set moves anything from lane to lane: [`plane_position`] and
-//! [`half_position`] say where. A row that is not there has `add` infinite.
+//! The row order, defined by [`plane_position`] and [`half_position`], avoids cross-lane shuffles on every instruction set.
+//! Padding rows have an infinite `add`.
 
 use super::Kernels;
 
@@ -29,53 +29,51 @@ mod tests;
 
 /// Rows of a scan block: one bit each of a `u64`.
 pub const BLOCK_ROWS: usize = 64;
-/// Dimensions that every width of codes is a multiple of, so that no kernel has a tail.
+/// Dimensions are padded to a multiple of this, so that no kernel has a remainder loop.
 pub(in crate::vector) const DIMS_STEP: usize = 64;
 /// Bytes of a block's factors, after its planes.
 pub(in crate::vector) const FACTOR_BYTES: usize = BLOCK_ROWS * (4 + 2 + 2);
-/// Largest size of a level of [`Levels`]: sums over 12,288 dimensions of 8-bit codes fit the `i32` lanes of
-/// every instruction set.
+/// Maximum magnitude in [`Levels`]: sums over 12,288 dimensions of 8-bit codes fit the `i32` lanes of every instruction set.
 pub(in crate::vector) const LEVEL_MAX: i16 = 8_191;
 /// Largest sum of sub-tables that are looked up as one; four such sums fit a byte.
 pub(in crate::vector) const LOOK_UP_MAX: u8 = 63;
 
-/// Where the byte of `row` lies in a plane: each `u32` has rows `i`, `16 + i`, `32 + i` and `48 + i`.
+/// The byte offset of `row` in a plane: each `u32` holds rows `i`, `16 + i`, `32 + i` and `48 + i`.
 pub(in crate::vector) fn plane_position(row: usize) -> usize {
     4 * (row % 16) + row / 16
 }
 
-/// Where the `bf16` of `row` lies among 64: each `u32` has rows `i` and `16 + i`, first those below 32.
+/// The position of `row` among 64 `bf16` values: each `u32` holds rows `i` and `16 + i`, rows below 32 first.
 pub(in crate::vector) fn half_position(row: usize) -> usize {
     32 * (row / 32) + 2 * (row % 16) + row / 16 % 2
 }
 
-/// One cache line, where a cache line starts.
+/// An aligned cache line.
 #[derive(Debug, Clone, Copy)]
 #[repr(C, align(64))]
 pub(in crate::vector) struct Line<T>(pub(in crate::vector) T);
 
-/// What the bits of one byte of a code add to the sum of its row, in three separately rounded parts.
+/// The contribution of one code byte to its row's sum, in three separately rounded parts.
 ///
-/// Instruction sets differ in how many bits they look up at once; the parts are what those ways have in
-/// common, so that every set comes to the same sum. [`LOOK_UP_MAX`] bounds `low + middle`, `middle + high`
-/// and the sum of `high` over planes `3 i` to `3 i + 2`.
+/// Instruction sets differ in lookup width, but all build their tables from these parts and so produce the same sum.
+/// [`LOOK_UP_MAX`] bounds `low + middle`, `middle + high` and the sum of `high` over planes `3 i` to `3 i + 2`.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::vector) struct ByteTable {
-    /// By bits 0 to 3.
+    /// Indexed by bits 0 to 3.
     pub(in crate::vector) low: [u8; 16],
-    /// By bits 4 and 5.
+    /// Indexed by bits 4 and 5.
     pub(in crate::vector) middle: [u8; 4],
-    /// By bits 6 and 7.
+    /// Indexed by bits 6 and 7.
     pub(in crate::vector) high: [u8; 4],
 }
 
-/// The tables of a query as one instruction set reads them.
+/// A query's lookup tables, laid out for one instruction set.
 pub(in crate::vector) type LookUps = Box<[Line<[u8; 64]>]>;
 
-/// A query's components as integers of at most [`LEVEL_MAX`] in size.
+/// A query's components, quantized to integers of magnitude at most [`LEVEL_MAX`].
 pub(in crate::vector) type Levels = Box<[Line<[i16; 32]>]>;
 
-/// From the sum of a row to whether it survives, all in `f32`, each line rounded once:
+/// The pruning test on a row's sum, computed in `f32` with one rounding per line:
 ///
 /// ```text
 /// t        = sum * scale + offset
@@ -91,7 +89,7 @@ pub(in crate::vector) struct Bound {
     pub(in crate::vector) limit: f32,
 }
 
-/// Arranges tables, one a plane, for a set's [`SurvivorKernel`].
+/// Arranges tables, one per plane, for a set's [`SurvivorKernel`].
 pub(super) type LookUpBuilder = fn(&[ByteTable]) -> LookUps;
 /// Survivors of a block, as bits: planes `[dims / 8, 64]`, factors, tables, bound.
 pub(super) type SurvivorKernel =
@@ -116,10 +114,10 @@ impl Kernels {
         (self.codes.look_ups)(tables)
     }
 
-    /// Tells which rows of a scan block survive a bound: bit `i` for row `i`.
+    /// Returns the rows of a scan block that survive a bound: bit `i` for row `i`.
     ///
     /// # Panics
-    /// Where the block has other dimensions than the tables.
+    /// If the block and the tables differ in dimensions.
     #[inline]
     pub(in crate::vector) fn survivors(
         &self,
@@ -143,7 +141,7 @@ impl Kernels {
     /// `32 + i` and `48 + i` from its low bits up.
     ///
     /// # Panics
-    /// Where there is not one code for each level.
+    /// If the code and level counts differ.
     #[inline]
     pub(in crate::vector) fn product_4(&self, levels: &[Line<[i16; 32]>], codes: &[u8]) -> i64 {
         assert_eq!(levels.len() * 16, codes.len(), "a code for each level");
@@ -154,7 +152,7 @@ impl Kernels {
     /// Sums `level * code` over codes of 8 bits.
     ///
     /// # Panics
-    /// Where there is not one code for each level.
+    /// If the code and level counts differ.
     #[inline]
     pub(in crate::vector) fn product_8(&self, levels: &[Line<[i16; 32]>], codes: &[u8]) -> i64 {
         assert_eq!(levels.len() * 32, codes.len(), "a code for each level");

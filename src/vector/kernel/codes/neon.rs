@@ -1,4 +1,4 @@
-//! NEON: 16-entry look-ups, 16 rows a register.
+//! NEON: 16-entry lookups, 16 rows per register.
 
 use std::arch::aarch64::{
     float32x4_t, int16x8_t, int32x4_t, uint8x16_t, uint16x8_t, uint32x4_t, vaddlvq_s32, vaddq_u8,
@@ -21,7 +21,7 @@ pub(in crate::vector::kernel) static NEON: CodeKernels = CodeKernels {
     product_8,
 };
 
-/// Lines of tables, of two planes each, after which sums may not fit 16 bits.
+/// Table lines, of two planes each, after which the 16-bit sums may overflow.
 const LINES_A_FLUSH: usize = 256;
 
 #[target_feature(enable = "neon")]
@@ -55,12 +55,12 @@ fn survivors(
     survivors
 }
 
-/// Sums of rows, 4 a register, in order.
+/// Sums of rows, 4 per register, in order.
 #[inline]
 #[target_feature(enable = "neon")]
 fn sums(planes: &[[[u8; 64]; 2]], look_ups: &[Line<[u8; 64]>]) -> [uint32x4_t; 16] {
     // Lanes of 16 bits have two bytes each. `both` adds them as one number and wraps around; `upper` adds the
-    // upper bytes alone, by which `both` is corrected in the end.
+    // upper bytes alone, to correct `both` at the end.
     let (mut both, mut upper) = ([vdupq_n_u16(0); 4], [vdupq_n_u16(0); 4]);
     for ([first, second], Line(entries)) in planes.iter().zip(look_ups) {
         let tables = entries.as_chunks::<16>().0;
@@ -209,7 +209,7 @@ fn load_u32(bits: &[u32; 4]) -> uint32x4_t {
     unsafe { vld1q_u32(bits.as_ptr()) }
 }
 
-/// Of each `u32` the lower `bf16`, then the upper one: a `bf16` is the upper half of an `f32`.
+/// Unpacks the lower and upper `bf16` of each `u32`; a `bf16` is the upper half of an `f32`.
 #[inline]
 #[target_feature(enable = "neon")]
 fn bf16_pair(halves: &[u8; 16]) -> (float32x4_t, float32x4_t) {

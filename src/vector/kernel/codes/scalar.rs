@@ -1,7 +1,7 @@
 //! The specification of the kernels over codes, in plain Rust.
 //!
-//! Sums are integers and exact. What follows them is rounded as [`Bound`] says, one fused multiplication
-//! and addition a line, so that every set draws the line between survivors and the rest at the same place.
+//! Sums are exact integers. Later steps round as [`Bound`] specifies, one fused multiply-add per line, so that every
+//! instruction set selects the same survivors.
 
 use super::{
     BLOCK_ROWS, Bound, ByteTable, CodeKernels, FACTOR_BYTES, Line, LookUps, half_position,
@@ -16,7 +16,7 @@ pub(in crate::vector::kernel) static SCALAR: CodeKernels = CodeKernels {
     product_8,
 };
 
-/// Tables of 16 entries, for the low and the high half of each byte; a line has those of two planes.
+/// Builds 16-entry tables for the low and high nibble of each byte; a line covers two planes.
 pub(super) fn nibble_look_ups(tables: &[ByteTable]) -> LookUps {
     let mut lines = vec![Line([0; 64]); tables.len().div_ceil(2)];
     let halves = lines.iter_mut().flat_map(|line| line.0.as_chunks_mut().0);
@@ -31,7 +31,7 @@ pub(super) fn nibble_look_ups(tables: &[ByteTable]) -> LookUps {
     lines.into()
 }
 
-/// Lines of those tables.
+/// The number of lines that `nibble_look_ups` returns.
 pub(super) fn nibble_look_up_lines(planes: usize) -> usize {
     planes.div_ceil(2)
 }

@@ -4,7 +4,7 @@ use super::{
 };
 use crate::vector::kernel::{Kernels, available, tests::Numbers};
 
-/// The steps that kernels take, one off either way, and beyond where 16 bits are full.
+/// Plane counts at and around the kernels' step sizes, and past 16-bit overflow.
 const PLANES_TESTED: [usize; 10] = [8, 16, 24, 32, 96, 504, 512, 520, 776, 1536];
 
 const COUNTING: Bound = Bound {
@@ -19,7 +19,7 @@ fn bytes(numbers: &mut Numbers, n: usize) -> Vec<u8> {
     numbers.map(|x| ((x + 1.0) * 128.0) as u8).collect()
 }
 
-/// Tables of random entries, or of entries as large as they may be.
+/// Builds tables with random entries, or maximal ones if `full`.
 fn tables(numbers: &mut Numbers, planes: usize, full: bool) -> Vec<ByteTable> {
     let mut entries = |max: u8| {
         let drawn = numbers.take(1)[0].abs() * f32::from(max);
@@ -34,7 +34,7 @@ fn tables(numbers: &mut Numbers, planes: usize, full: bool) -> Vec<ByteTable> {
     tables.collect()
 }
 
-/// The sum of each row, from what tables and planes mean.
+/// Reference implementation of the row sums.
 fn sums(planes: &[u8], tables: &[ByteTable]) -> Vec<u32> {
     let sum = |row: usize| {
         let codes = planes.iter().skip(plane_position(row)).step_by(BLOCK_ROWS);
@@ -59,7 +59,7 @@ fn factors(add: &[f32], multiply: &[u16], error: &[u16]) -> Vec<u8> {
     add.chain(halves).collect()
 }
 
-/// A row whose `add` is its sum taken away ends at 0 exactly, or else the sum is another.
+/// With `add` set to the negated expected sum, a row's estimate is 0 only if the kernel's sum is correct.
 #[test]
 fn survivors_of_every_set_have_the_sums_that_tables_mean() {
     const ONE: u16 = 0x3f80;
@@ -82,7 +82,7 @@ fn survivors_of_every_set_have_the_sums_that_tables_mean() {
     }
 }
 
-/// Nodes of unlike processors must draw the line at the same place, to the last bit.
+/// Different processors must select exactly the same survivors.
 #[test]
 fn survivors_of_every_set_equal_scalar() {
     let scalar = available().last().expect("the scalar set runs everywhere");
@@ -99,7 +99,7 @@ fn survivors_of_every_set_equal_scalar() {
         };
         let (multiply, error) = (halves(0.02), halves(0.3));
         let sums = sums(&block, &tables);
-        // Far less apart from the limit than what one rounding more or less moves them by.
+        // Close enough to the limit that a single rounding changes the outcome.
         let add = (0..BLOCK_ROWS).map(|row| {
             let wide = |half: u16| f32::from_bits(u32::from(half) << 16);
             let t = (sums[row] as f32).mul_add(0.7, -33.3);
@@ -119,7 +119,7 @@ fn survivors_of_every_set_equal_scalar() {
             assert_eq!(found(kernels), found(scalar), "{}", kernels.name());
         }
     }
-    // The test is void unless rows fall on both sides.
+    // The test is vacuous unless rows fall on both sides.
     assert!((1_000..11_000).contains(&survivors), "{survivors}");
 }
 

@@ -1,4 +1,4 @@
-//! Codes that are made of other codes: what these tell of a row is all that is known.
+//! Tests of requantization, which only has the original codes to work from.
 
 use super::{Cluster, squared_distance};
 use crate::types::DistanceMetric::EuclideanSquared;
@@ -8,8 +8,8 @@ use crate::vector::rabitq::{CodeQuery, CodedRow, RowCodeBits, Space, decode, enc
 const DIMS: usize = 128;
 const ROWS: usize = 60;
 
-/// A clump that shares a cluster with another lies far from the centroid, and its codes are coarse. Codes about the middle of the
-/// clump that are made of these are no better.
+/// Two clumps in one cluster are far from its centroid, so their codes are coarse. Requantizing around a clump's own mean does
+/// not make them more accurate.
 #[test]
 fn codes_made_of_coarse_codes_tell_how_far_off_they_are() {
     let mut numbers = Numbers(5);

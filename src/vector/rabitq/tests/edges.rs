@@ -4,7 +4,7 @@ use crate::vector::kernel;
 
 const BITS: [RowCodeBits; 2] = [RowCodeBits::Four, RowCodeBits::Eight];
 
-/// One bit for each of `n` rows, in blocks of 64.
+/// A bitmap with the first `n` bits set.
 fn all(n: usize) -> Vec<u64> {
     let blocks = (0..n).step_by(64);
     blocks
@@ -24,7 +24,7 @@ fn survivors_without_a_threshold_are_the_rows_there_are() {
     }
 }
 
-/// A row's own vector is at distance 0 of it, and errors vanish there.
+/// A row is at distance 0 from itself, where the error vanishes.
 #[test]
 fn nearest_row_of_a_row_is_itself() {
     const ROWS: usize = 200;
@@ -50,7 +50,7 @@ fn rows_equal_to_their_centroid_are_as_far_as_it() {
     let mut numbers = Numbers(1);
     let space = Space::new(EuclideanSquared, 64, 1, &numbers.take(64));
     for bits in BITS {
-        // Of two equal rows the mean is exact.
+        // The mean of two identical rows is exact.
         let cluster = Cluster::new(&space, &numbers.take(64).repeat(2), bits);
         let query = CodeQuery::new(&space, &numbers.take(64));
         let distance = cluster.centroid_distance(&query);
@@ -60,7 +60,7 @@ fn rows_equal_to_their_centroid_are_as_far_as_it() {
     }
 }
 
-/// Whoever answers a query needs numbers to order rows by, and every row where no other is nearer.
+/// Ranking needs finite distances, and every row must survive an infinite threshold.
 #[test]
 fn distances_of_extreme_vectors_are_numbers() {
     const SCALES: [f32; 12] = [
@@ -112,7 +112,7 @@ fn zero_row_under_cosine_has_distance_2() {
     }
 }
 
-/// Nodes of unlike processors must give one answer.
+/// Different processors must return identical results.
 #[test]
 fn answers_of_every_kernel_set_are_bitwise_equal() {
     for dims in [64, 100, 768] {

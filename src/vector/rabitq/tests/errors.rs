@@ -2,17 +2,17 @@ use super::{Cluster, CodeQuery, Numbers, RowCodeBits, Space, dot, scaled, square
 use crate::types::DistanceMetric::{Cosine, DotProduct, EuclideanSquared};
 use crate::vector::PreparedQuery;
 
-/// What estimates miss by, in units of `2 |r| |q - c| / sqrt(dims)`.
+/// Estimation errors, in units of `2 |r| |q - c| / sqrt(dims)`.
 #[derive(Default)]
 struct Misses {
-    /// Of scan codes: the least thresholds that rows survive.
+    /// Scan code errors: the lowest threshold that each row survives.
     bounds: Vec<f64>,
-    /// Of row codes.
+    /// Row code errors.
     estimates: Vec<f64>,
 }
 
 impl Misses {
-    /// Of random rows: 8 rotations with 4 queries each.
+    /// Measures random rows under 8 rotations, with 4 queries each.
     fn new(dims: usize, rows: usize, bits: RowCodeBits, deviations: f32) -> Self {
         let mut misses = Self::default();
         for seed in 0..8 {
@@ -27,7 +27,7 @@ impl Misses {
         misses
     }
 
-    /// `offset` is what a row's distance has beyond the squared one.
+    /// `offset` returns the term added to a row's squared distance.
     fn add(&mut self, cluster: &Cluster, query: &CodeQuery, offset: impl Fn(usize) -> f64) {
         let centroid_distance = f64::from(cluster.centroid_distance(query));
         let found = cluster.rows().zip(cluster.distances(query));
@@ -60,13 +60,13 @@ fn bound(cluster: &Cluster, query: &CodeQuery, row: usize, exact: f64, unit: f64
     high
 }
 
-/// Root of the mean square.
+/// Root mean square.
 fn size(misses: &[f64]) -> f64 {
     let squares = misses.iter().map(|miss| miss * miss);
     (squares.sum::<f64>() / misses.len() as f64).sqrt()
 }
 
-/// The mean in its own standard errors.
+/// The mean divided by its standard error.
 fn bias(misses: &[f64]) -> f64 {
     let n = misses.len() as f64;
     misses.iter().sum::<f64>() / n / (size(misses) / n.sqrt())
@@ -85,7 +85,7 @@ fn estimates_of_random_rows_are_unbiased_and_as_near_as_their_bits_allow() {
     }
 }
 
-/// The unit has that root in it.
+/// The error unit already includes `sqrt(dims)`.
 #[test]
 fn estimates_of_more_dimensions_are_nearer_by_their_root() {
     for dims in [64, 256, 1_024, 4_096] {
@@ -94,7 +94,7 @@ fn estimates_of_more_dimensions_are_nearer_by_their_root() {
     }
 }
 
-/// Shares are those of the normal distribution.
+/// The expected rates come from the normal distribution.
 #[test]
 fn bounds_of_random_rows_hold_as_often_as_deviations_promise() {
     let promises = [
@@ -121,7 +121,7 @@ fn held(bounds: &[f64]) -> f64 {
     held.count() as f64 / bounds.len() as f64
 }
 
-/// There the rounding of tables, which grows with the query's length, is more than what the codes leave open.
+/// Here the table rounding error, which grows with the query norm, exceeds the quantization error.
 #[test]
 fn bounds_of_a_narrow_cluster_far_from_the_mean_hold() {
     for dims in [64, 768] {

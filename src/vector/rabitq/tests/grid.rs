@@ -19,7 +19,7 @@ fn sine(residual: &[f32], code: &[u8], bits: RowCodeBits) -> f64 {
     (1.0 - product * product / squares / norm_squared).sqrt()
 }
 
-/// The least that any scale gives, found by a sweep over all at which a component changes its level.
+/// The smallest sine at any scale, found by sweeping every scale at which a component changes level.
 fn least_sine(residual: &[f32], levels: u32) -> f64 {
     let sizes: Vec<f64> = residual.iter().map(|r| f64::from(r.abs())).collect();
     let mut steps: Vec<(f64, f64)> = sizes

@@ -1,4 +1,4 @@
-//! What codes promise, seen from outside.
+//! Black-box tests of the quantization guarantees.
 
 mod coded;
 mod edges;
@@ -9,7 +9,7 @@ mod placed;
 use super::{CodeQuery, RowCodeBits, Space, encode_cluster, scan_bytes};
 use crate::vector::kernel::tests::Numbers;
 
-/// Rows about a centroid, encoded.
+/// An encoded cluster.
 struct Cluster {
     space: Space,
     centroid: Vec<f32>,
@@ -58,7 +58,7 @@ impl Cluster {
             .collect()
     }
 
-    /// One word a block.
+    /// Returns one survivor mask per block.
     fn survivors(&self, query: &CodeQuery, threshold: f32) -> Vec<u64> {
         let centroid_distance = self.centroid_distance(query);
         let blocks = self

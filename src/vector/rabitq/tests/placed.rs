@@ -25,7 +25,7 @@ fn placed_vectors_of_any_dimensions_keep_lengths_and_angles() {
     }
 }
 
-/// Signs lose most where few components hold all the length.
+/// Sign quantization is least accurate when a few components dominate the norm.
 #[test]
 fn placed_vectors_of_one_component_or_equal_ones_are_spread_evenly() {
     for dims in DIMS {
@@ -43,8 +43,8 @@ fn placed_vectors_of_one_component_or_equal_ones_are_spread_evenly() {
     }
 }
 
-/// Codes outlive the program that made them: a seed must mean the same rotation forever. The numbers were computed by
-/// another program, from the description of the rotation alone.
+/// Codes are persisted, so a seed must always produce the same rotation. The expected values come from an independent
+/// implementation of the specification.
 #[test]
 fn placed_vector_of_a_known_seed_has_known_components() {
     let vector: Vec<f32> = (0..130_u8).map(f32::from).collect();

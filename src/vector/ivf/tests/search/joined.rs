@@ -1,4 +1,4 @@
-//! Indexes that are joined are searched as one, and so are the rows that a filter leaves of them.
+//! Tests of joined and partial indexes.
 
 use std::collections::HashMap;
 
@@ -31,10 +31,10 @@ impl Source for &Made {
     }
 }
 
-/// Index of a row, and its number there.
+/// An index, and a row within it.
 type Row = (usize, u32);
 
-/// The ten nearest rows that match, by their vectors.
+/// The exact ten nearest matches.
 fn nearest(
     metric: DistanceMetric,
     parts: &[Vec<f32>],
@@ -52,7 +52,7 @@ fn nearest(
     nearest.into_iter().take(10).map(|(_, row)| row).collect()
 }
 
-/// Ten nearest rows by joined codes; `filters` leave `matching` rows.
+/// Top-10 candidates from the joined index; `filters` match `matching` rows.
 fn found(joint: &Joint, query: &[f32], (filters, matching): (&[Vec<u64>], usize)) -> Vec<Row> {
     let matches = |number| {
         let (index, row) = joint.row(number);
@@ -63,7 +63,7 @@ fn found(joint: &Joint, query: &[f32], (filters, matching): (&[Vec<u64>], usize)
     found.map(|found| joint.row(found.row)).collect()
 }
 
-/// An index of the rows that filters leave.
+/// Builds a partial index of the matching rows.
 fn partial(joint: &Joint, filters: &[Vec<u64>]) -> Joint {
     let numbers = (0..joint.clusters().rows() as u32).filter(|number| {
         let (index, row) = joint.row(*number);
@@ -73,7 +73,7 @@ fn partial(joint: &Joint, filters: &[Vec<u64>]) -> Joint {
     joint.partial(&mut places.collect::<Vec<_>>())
 }
 
-/// Rows of one kind in three indexes, and of another kind, which the first had none of, in the last of them.
+/// Three indexes share a distribution; the last also has rows from a second one.
 #[test]
 fn joined_indexes_are_searched_as_one_and_find_what_each_has() {
     for metric in DistanceMetric::ALL {
@@ -135,7 +135,7 @@ fn joined_indexes_are_searched_as_one_and_find_what_each_has() {
     }
 }
 
-/// The nearest clusters tell how many others a query needs.
+/// The first round determines how many more clusters a query needs.
 #[test]
 fn search_in_memory_looks_into_fewer_clusters_and_keeps_the_target_recall() {
     // A clump that is many times as large as a cluster.
@@ -267,7 +267,7 @@ fn partial_index_without_rows_finds_nothing() {
     assert!(found(&partial, &queries[..DIMS], (&[], 0)).is_empty());
 }
 
-/// A sentinel value or a broken embedding in one of them costs the other rows nothing.
+/// A sentinel value or broken embedding must not reduce recall for the other rows.
 #[test]
 fn joined_indexes_with_one_enormous_vector_find_the_nearest_rows() {
     let Sample {
@@ -300,7 +300,7 @@ fn joined_indexes_with_one_enormous_vector_find_the_nearest_rows() {
     }
 }
 
-/// As after a restart, and once there are new rows.
+/// Simulates a restart, with and without new rows.
 #[test]
 fn clusters_of_joined_rows_are_taken_over_and_new_rows_go_into_them() {
     let Sample {
@@ -308,7 +308,7 @@ fn clusters_of_joined_rows_are_taken_over_and_new_rows_go_into_them() {
     } = sample(EuclideanSquared);
     let (first, second) = vectors.split_at(12_000 * DIMS);
     let parts = [first.to_vec(), second.to_vec()];
-    // Their spaces have other means.
+    // The two spaces have different means.
     let made = parts
         .each_ref()
         .map(|part| make(EuclideanSquared, part, DIMS));

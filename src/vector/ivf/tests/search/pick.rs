@@ -1,10 +1,10 @@
-//! Rows that match are found by the slots in which they lie.
+//! Tests of search with a slot filter.
 
 use super::{DIMS, Made, ROWS, Sample, bitmap, is_in, sample, search, searched};
 use crate::types::DistanceMetric::EuclideanSquared;
 use crate::vector::ivf::{Candidate, Matching, Place, Search, SlotFilter};
 
-/// Searches one index for the rows of a filter by the slots in which they lie.
+/// Searches one index with a slot filter.
 fn pick(made: &Made, query: &[f32], most: usize, filter: &[u64]) -> Vec<Candidate> {
     let rows = made.rows.as_chunks::<4>().0;
     let places = rows.iter().zip(0..).map(|(row, slot)| Place {
