@@ -1,4 +1,4 @@
-//! The one error type that crosses floors.
+//! The error type shared by all layers.
 //!
 //! The *kind* tells a caller what to do next, the *code* is a stable name for machines, the *message*
 //! tells a human what happened (lower case, no full stop, names the thing, gives expected and found),
@@ -6,34 +6,34 @@
 
 use std::fmt;
 
-/// What the caller should do next. Closed: a fifteenth kind needs a decision record.
+/// Error class that tells the caller what to do next. The set is closed: a fifteenth kind needs a decision record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum ErrorKind {
     /// The request has the wrong shape (422): fix the program that sent it.
     Malformed,
-    /// The request is well formed but makes no sense here (400): fix the values.
+    /// The request is well formed but semantically invalid (400): fix the values.
     InvalidRequest,
-    /// The named thing does not exist (404).
+    /// The resource does not exist (404).
     NotFound,
-    /// The state asked for is no longer kept (410).
+    /// The requested state is no longer retained (410).
     Gone,
-    /// Something already exists, or changed underneath (409).
+    /// The resource already exists or was modified concurrently (409).
     Conflict,
     /// A condition of the request did not hold (412).
     PreconditionFailed,
     /// No valid key was sent (401).
     Unauthenticated,
-    /// The key is valid but not for this (403).
+    /// The key is valid but not authorised for this operation (403).
     PermissionDenied,
     /// A rate or size quota is used up (429): wait.
     QuotaExceeded,
     /// The request is larger than a hard limit (413): split it.
     TooLarge,
-    /// A fault that may pass; nothing was changed (503): retry.
+    /// A transient failure; nothing was changed (503): retry.
     Unavailable,
     /// The write may or may not have happened (503): retry with the same `Idempotency-Key`.
     OutcomeUnknown,
-    /// Stored bytes are wrong; data needs a human (500).
+    /// Stored data is corrupt and needs an operator (500).
     Corrupted,
     /// A bug in Elacsym (500): report it.
     Internal,
@@ -50,14 +50,14 @@ pub struct Error {
     source: Option<Box<dyn std::error::Error + Send + Sync>>,
 }
 
-/// The code of errors about an operation that a later version serves: HTTP says 501.
+/// Error code for operations that this version does not implement (HTTP 501).
 pub const NOT_SUPPORTED: &str = "not_supported";
 
-/// The result of everything that may fail.
+/// The crate-wide result type.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 impl Error {
-    /// Makes an error; `code` is a stable snake_case name, `message` follows the rules of this page.
+    /// Creates an error; `code` is a stable snake_case name, `message` follows the rules in the module docs.
     pub fn new(kind: ErrorKind, code: &'static str, message: impl Into<String>) -> Self {
         Self {
             kind,
@@ -79,7 +79,7 @@ impl Error {
         Self::new(ErrorKind::InvalidRequest, "invalid_request", message)
     }
 
-    /// Code `not_supported`: an operation that a later version serves.
+    /// Code `not_supported`: this version does not implement the operation.
     pub fn not_supported(feature: &str) -> Self {
         let message = format!("`{feature}` is not supported by this version");
         Self::new(ErrorKind::InvalidRequest, NOT_SUPPORTED, message).with_detail("feature", feature)
@@ -122,21 +122,21 @@ impl Error {
         self
     }
 
-    /// Says how long waiting may help, milliseconds.
+    /// Sets the suggested retry delay.
     #[must_use]
     pub fn with_retry_after_ms(mut self, ms: u64) -> Self {
         self.retry_after_ms = Some(ms);
         self
     }
 
-    /// Says where in a request it is, before the message.
+    /// Prefixes the message with a location in the request.
     #[must_use]
     pub fn within(mut self, place: &str) -> Self {
         self.message = format!("{place}: {}", self.message);
         self
     }
 
-    /// The same error for another of the requests that shared its cause; the chain becomes its source's text.
+    /// Copies the error for another request that failed for the same reason; the source is reduced to its text.
     #[must_use]
     pub fn duplicate(&self) -> Self {
         Self {
@@ -149,7 +149,7 @@ impl Error {
         }
     }
 
-    /// What the caller should do next.
+    /// The error class.
     pub fn kind(&self) -> ErrorKind {
         self.kind
     }
@@ -159,29 +159,29 @@ impl Error {
         self.code
     }
 
-    /// The human sentence, without the cause.
+    /// The human-readable message, without the cause.
     pub fn message(&self) -> &str {
         &self.message
     }
 
-    /// Named facts.
+    /// Structured details, as key-value pairs.
     pub fn details(&self) -> &[(&'static str, String)] {
         &self.details
     }
 
-    /// One of the facts, by its name.
+    /// Looks up a detail by key.
     pub fn detail(&self, name: &str) -> Option<&str> {
         let mut details = self.details().iter();
         let (_, fact) = details.find(|(key, _)| *key == name)?;
         Some(fact)
     }
 
-    /// How long waiting may help, milliseconds.
+    /// The suggested retry delay.
     pub fn retry_after_ms(&self) -> Option<u64> {
         self.retry_after_ms
     }
 
-    /// The whole chain of causes on one line, for the one place that logs it.
+    /// Formats the message and all its causes on one line, for logging.
     pub fn chain(&self) -> String {
         let mut text = self.message.clone();
         let mut cause = std::error::Error::source(self);

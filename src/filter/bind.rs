@@ -1,4 +1,4 @@
-//! Gives a filter's names and values their types by asking the schema.
+//! Binding: resolves a filter's attribute names and operand types against the schema.
 
 use std::sync::Arc;
 
@@ -15,10 +15,10 @@ use crate::types::{
     AttributeType, DocId, FullText, IdKind, NamespaceSchema, ScalarType, Value, limits,
 };
 
-/// Binds a filter. Errors: `InvalidRequest` for an attribute that is unknown, a vector or without the option
-/// that the operator needs, for an operand of another type, and for a pattern that is invalid or too large.
+/// Binds a filter. Errors: `InvalidRequest` for an attribute that is unknown, is a vector or lacks the option that the
+/// operator needs, for an operand of the wrong type, and for a pattern that is invalid or too large.
 ///
-/// Recursion is as deep as the filter, which parsing bounds.
+/// Recursion depth is bounded by the parser's depth limit.
 pub fn bind(filter: &Filter, schema: &NamespaceSchema) -> Result<BoundFilter> {
     Ok(match filter {
         Filter::And(children) => BoundFilter::And(bind_all(children, schema)?),
@@ -84,10 +84,10 @@ fn not(filter: BoundFilter) -> BoundFilter {
     }
 }
 
-/// What a leaf's attribute is.
+/// The type of a leaf's attribute.
 #[derive(Debug, Clone, Copy)]
 enum Shape {
-    /// The id, of a kind or not known yet.
+    /// The id, with its kind if already known.
     Id(Option<IdKind>),
     Scalar(ScalarType),
     Array(ScalarType),
@@ -95,7 +95,7 @@ enum Shape {
     ArrayUnknown,
 }
 
-/// An attribute found, and the operator asked of it, for messages.
+/// A resolved attribute, with the operator's name for error messages.
 #[derive(Debug)]
 struct Leaf<'a> {
     name: &'a str,
@@ -105,7 +105,7 @@ struct Leaf<'a> {
     options: Options,
 }
 
-/// What the schema lets be asked of an attribute.
+/// Schema options that determine the operators an attribute supports.
 #[derive(Debug, Clone, Copy)]
 struct Options {
     filterable: bool,
@@ -193,7 +193,7 @@ impl<'a> Leaf<'a> {
                 comparison,
                 operand,
             },
-            // Only empty lists so far: none equals one with elements.
+            // All lists so far are empty, so none equals a non-empty operand.
             None => BoundFilter::Constant(false),
         };
         Ok(if op == CompareOp::NotEq {
@@ -217,7 +217,7 @@ impl<'a> Leaf<'a> {
         }
     }
 
-    /// The operand in the attribute's type; `None` for a list with elements of a type not known yet.
+    /// Coerces the operand to the attribute's type; `None` for a non-empty list if the element type is still unknown.
     fn operand(&self, value: &RawValue) -> Result<Option<Value>> {
         match self.shape {
             Shape::Array(element) => {
@@ -341,7 +341,7 @@ impl<'a> Leaf<'a> {
         })
     }
 
-    /// Whether a list of elements of a type not known yet might hold such a value.
+    /// Rejects nulls and nested lists when the element type is still unknown.
     fn can_be_element(&self, value: &RawValue) -> bool {
         let unknown = matches!(self.shape, Shape::ArrayUnknown);
         !unknown || (*value != RawValue::Null && raw::list_len(value).is_none())
@@ -365,7 +365,7 @@ impl<'a> Leaf<'a> {
                 return Err(filter_error(self.name, &text));
             }
         };
-        // Text of which nothing is left is in none.
+        // A query without tokens matches nothing.
         if asked.is_empty() {
             return Ok(BoundFilter::Constant(false));
         }
@@ -396,13 +396,13 @@ impl<'a> Leaf<'a> {
         let n_chars = query.chars().count();
         let reached = edits.iter().filter(|(least, _)| *least <= n_chars);
         match reached.map(|(_, edits)| *edits).max() {
-            // Too short for any of them.
+            // The query is shorter than every `min_query_chars`.
             None => Ok(BoundFilter::Constant(false)),
             Some(edits) => self.matches(query, Syntax::Near { edits, fold_case }),
         }
     }
 
-    /// Errors: `InvalidRequest` where it is no text.
+    /// Errors: `InvalidRequest` if the attribute is not text.
     fn check_text(&self) -> Result<()> {
         match self.shape {
             Shape::Scalar(ScalarType::String)
@@ -476,7 +476,7 @@ impl<'a> Leaf<'a> {
     }
 }
 
-/// Shows an operand as the API's own messages do: text and short lists in single quotes, `'[a, b]'`.
+/// Formats an operand in the style of the API's messages: text and short lists in single quotes, `'[a, b]'`.
 fn shown(value: &RawValue) -> String {
     const ELEMENTS_MAX: usize = 8;
     let element = |value: &RawValue| match value {

@@ -1,4 +1,4 @@
-//! What a filter is once a schema has said what its names and values mean.
+//! Bound filters: names and operands resolved against a schema.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use super::pattern::Pattern;
 use super::tokens::TokenTest;
 use crate::types::{AttrId, Value};
 
-/// What a leaf looks at.
+/// The column that a leaf tests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Target {
     /// The document's id.
@@ -20,85 +20,85 @@ pub enum Target {
 /// A comparison of a present value with an operand of the same type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Comparison {
-    /// Equal; a missing value is not.
+    /// Equal; false for a missing value.
     Eq,
-    /// Less; a missing value is.
+    /// Less; true for a missing value.
     Lt,
-    /// Less or equal; a missing value is.
+    /// Less or equal; true for a missing value.
     Lte,
-    /// Greater; a missing value is not.
+    /// Greater; false for a missing value.
     Gt,
-    /// Greater or equal; a missing value is not.
+    /// Greater or equal; false for a missing value.
     Gte,
 }
 
-/// A filter tree in which every leaf is typed and `null` operands are gone.
+/// A filter tree with typed leaves and no `null` operands.
 #[derive(Debug, Clone, PartialEq)]
 pub enum BoundFilter {
     /// Every row, or none.
     Constant(bool),
-    /// All of them.
+    /// Conjunction.
     And(Vec<BoundFilter>),
-    /// Any of them.
+    /// Disjunction.
     Or(Vec<BoundFilter>),
     /// The complement.
     Not(Box<BoundFilter>),
     /// The value is missing.
     Missing(AttrId),
-    /// The value compares so with the operand.
+    /// Compares the value with an operand.
     Compare {
-        /// What to look at.
+        /// The column to test.
         target: Target,
         /// The comparison.
         comparison: Comparison,
         /// A value of the target's type, never null.
         operand: Value,
     },
-    /// The value, or any element of it if it is a list, is a member; a missing value is not.
+    /// The value, or any element of a list, is in the set; false for a missing value.
     In {
-        /// What to look at.
+        /// The column to test.
         target: Target,
         /// The operands.
         members: Members,
     },
-    /// An element of the list compares so with the operand; a missing and an empty list have none.
+    /// Any list element satisfies the comparison; false for a missing or empty list.
     AnyElement {
-        /// What to look at.
+        /// The column to test.
         attr: AttrId,
         /// The comparison.
         comparison: Comparison,
         /// A value of the elements' type, never null.
         operand: Value,
     },
-    /// The text, all elements together if it is a list, has tokens; a missing value has none.
+    /// The text (for a list, all elements together) contains tokens; false for a missing value.
     Tokens {
-        /// What to look at.
+        /// The column to test.
         attr: AttrId,
-        /// Which tokens.
+        /// The token predicate.
         test: Arc<TokenTest>,
     },
-    /// The text, or any element of it if it is a list, fits a pattern; a missing value does not.
+    /// The text, or any element of a list, matches a pattern; false for a missing value.
     Matches {
-        /// What to look at.
+        /// The column to test.
         target: Target,
         /// The pattern, compiled once for the query.
         pattern: Arc<Pattern>,
     },
 }
 
-/// Which columns an evaluation looks at.
+/// The columns that an evaluation reads.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Columns {
     /// Attributes.
     pub attrs: BTreeSet<AttrId>,
-    /// Whether ids are looked at too.
+    /// Whether the id column is read too.
     pub id: bool,
-    /// Those of the attributes whose tokens are looked at.
+    /// The subset of `attrs` whose tokens are needed.
     pub texts: BTreeSet<AttrId>,
 }
 
 impl Columns {
-    /// Adds what a target names.
+    /// Adds a target's column.
     pub fn add(&mut self, target: Target) {
         match target {
             Target::Id => self.id = true,
@@ -115,7 +115,7 @@ impl Columns {
 }
 
 impl BoundFilter {
-    /// How many parts it has, operands of lists included: what looking at it costs.
+    /// Node count, including list operands: a measure of processing cost.
     pub fn parts(&self) -> usize {
         1 + match self {
             Self::And(children) | Self::Or(children) => children.iter().map(Self::parts).sum(),
@@ -130,13 +130,13 @@ impl BoundFilter {
         }
     }
 
-    /// What looking at it costs, as bytes of a scan.
+    /// Processing cost, in equivalent scanned bytes.
     pub fn weight(&self) -> u64 {
         const BYTES_A_PART: usize = 64;
         self.parts().saturating_mul(BYTES_A_PART) as u64
     }
 
-    /// Adds the columns that it looks at.
+    /// Collects the columns that the filter reads.
     pub fn columns(&self, into: &mut Columns) {
         match self {
             Self::Constant(_) => {}

@@ -13,7 +13,7 @@ use super::tokens::TokenTest;
 use crate::rows::{self, ScalarColumn};
 use crate::types::Value;
 
-/// Finds the rows a filter matches. A column the batch has not is read as all null.
+/// Finds the rows a filter matches. A column missing from the batch is read as all null.
 pub fn eval(filter: &BoundFilter, batch: &RecordBatch) -> RowMask {
     let len = batch.num_rows();
     match filter {
@@ -105,7 +105,7 @@ fn by_missing(comparison: Comparison, len: usize) -> RowMask {
 
 fn compare(column: &dyn Array, comparison: Comparison, operand: &Value) -> RowMask {
     let mut mask = compare_values(column, comparison, operand);
-    // What the loop made of the slots under nulls is thrown away here.
+    // Override the results computed from the undefined values under nulls.
     if let Some(nulls) = column.nulls() {
         let present = validity(nulls);
         if matches_missing(comparison) {
@@ -154,7 +154,7 @@ fn compare_values(column: &dyn Array, comparison: Comparison, operand: &Value) -
     }
 }
 
-/// One loop per comparison, so that each is a plain one over numbers.
+/// Uses a separate loop per comparison, so that each is a tight numeric loop.
 fn loop_over<T: PartialOrd + Copy>(values: &[T], operand: T, comparison: Comparison) -> RowMask {
     let len = values.len();
     match comparison {
@@ -252,12 +252,11 @@ fn has_tokens(column: &dyn Array, test: &TokenTest) -> RowMask {
     })
 }
 
-/// Runs a test of slots over the rows of a column.
+/// Applies a per-slot predicate to the rows of a column.
 type Scan<'a> = &'a dyn Fn(&dyn Fn(usize) -> bool) -> RowMask;
 
-/// Finds the rows with a value for which a test is true, or for any of whose elements it is. `with_test` is
-/// handed the slots that hold the values and a scan to run its test with; `None` if the test is of another
-/// type.
+/// Finds the non-null rows whose value, or any list element, satisfies a predicate. `with_test` receives the value array
+/// and a scan to run its predicate with; it returns `None` on a type mismatch.
 fn present_where(
     column: &dyn Array,
     with_test: impl FnOnce(ScalarColumn<'_>, Scan<'_>) -> Option<RowMask>,
@@ -280,8 +279,7 @@ fn present_where(
     mask
 }
 
-/// Hands `scan` a test of how one slot of a column compares with the operand; `None` if they are of
-/// different types.
+/// Calls `scan` with a predicate that compares one slot with the operand; `None` on a type mismatch.
 fn with_order_test(
     column: ScalarColumn<'_>,
     operand: &Value,
@@ -314,7 +312,7 @@ fn with_order_test(
     })
 }
 
-/// Hands `scan` a test of one slot of a column; `None` if rows and operands are of different types.
+/// Calls `scan` with a membership predicate on one slot; `None` on a type mismatch.
 fn with_member_test(
     column: ScalarColumn<'_>,
     members: &Members,

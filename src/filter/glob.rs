@@ -1,24 +1,24 @@
-//! Globs, as the crate `globset` defines them by default, turned into regular expressions over characters.
+//! Translates globs, with the default semantics of the `globset` crate, into regular expressions over characters.
 //!
-//! `*` is any text (`/` too), `?` one character, `[a-z]` and `[!a-z]` one of a class, `{a,b}` one of several,
-//! `\` takes the next character as it is. `**` is about directories where it stands alone between slashes or
-//! the ends, and like `*` anywhere else.
+//! `*` matches any text (including `/`), `?` one character, `[a-z]` and `[!a-z]` a character class, `{a,b}` any
+//! alternative; `\` escapes the next character. `**` matches directories if it is a whole path component, and acts like
+//! `*` elsewhere.
 
 use std::iter::Peekable;
 use std::str::Chars;
 
 use crate::types::limits;
 
-/// A regular expression that says the same as a glob; `.` in it must match line ends too.
+/// The regular expression equivalent to a glob; must be compiled with `.` matching newlines.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Translated {
     /// The expression.
     pub expression: String,
-    /// What every text that fits starts with.
+    /// The literal prefix of every match.
     pub prefix: String,
 }
 
-/// Translates a glob. Errors: what is wrong with it, for people.
+/// Translates a glob. Errors: a description of the syntax error.
 pub fn translate(glob: &str) -> Result<Translated, &'static str> {
     let mut parser = Parser {
         rest: glob.chars().peekable(),
@@ -44,11 +44,11 @@ enum Token {
     FoldersBetween,
     /// `/**` at the end.
     AllBelow,
-    /// A class or alternatives, translated already.
+    /// An already translated class or alternation.
     Expression(String),
 }
 
-/// Alternatives that are not closed yet, and what stood before them.
+/// An open alternation and the tokens that precede it.
 struct Group {
     before: Vec<Token>,
     alternatives: Vec<String>,
@@ -56,9 +56,9 @@ struct Group {
 
 struct Parser<'a> {
     rest: Peekable<Chars<'a>>,
-    /// The character before the one at hand.
+    /// The previous character.
     before: Option<char>,
-    /// What the innermost alternative has so far.
+    /// Tokens of the innermost alternative so far.
     tokens: Vec<Token>,
     open: Vec<Group>,
 }
@@ -105,7 +105,7 @@ impl Parser<'_> {
         };
         match (self.tokens.last(), &token) {
             (_, Token::AnyText) => self.tokens.push(token),
-            // The slash before is part of what `**` means; one `**` after another adds nothing.
+            // `**` absorbs the preceding slash; consecutive `**` are redundant.
             (Some(Token::AnyFolders), _) => {}
             _ => {
                 self.tokens.pop();
@@ -168,7 +168,7 @@ impl Parser<'_> {
     fn end_alternative(&mut self) {
         let tokens = std::mem::take(&mut self.tokens);
         let expression: String = tokens.iter().map(expression).collect();
-        // Empty alternatives are none.
+        // Empty alternatives are ignored.
         if let Some(group) = self.open.last_mut().filter(|_| !expression.is_empty()) {
             group.alternatives.push(expression);
         }
@@ -199,8 +199,7 @@ fn expression(token: &Token) -> String {
     }
 }
 
-/// Ties the tokens to both ends of the text, but for an end where any text may follow: not looking there is
-/// faster.
+/// Anchors the expression at both ends. A leading or trailing wildcard is dropped with its anchor, which is faster.
 fn whole(tokens: &[Token]) -> Translated {
     let literals = tokens.iter().map_while(|token| match token {
         Token::Literal(found) => Some(*found),

@@ -1,26 +1,26 @@
 //! A bitmap over the rows of one batch.
 
-/// One bit per row. Bits beyond the length are zero.
+/// A bitmap with one bit per row. Bits beyond the length are zero.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RowMask {
     bits: Vec<u64>,
     len: usize,
-    /// Rows in it: asked for more often than they change.
+    /// Cached number of set bits: read more often than the bits change.
     count: usize,
 }
 
 impl RowMask {
-    /// Makes a mask with every row in it.
+    /// Creates a mask with every row set.
     pub fn all(len: usize) -> Self {
         Self::from_words(vec![u64::MAX; len.div_ceil(64)], len)
     }
 
-    /// Makes a mask with no row in it.
+    /// Creates a mask with no row set.
     pub fn none(len: usize) -> Self {
         Self::from_words(vec![0; len.div_ceil(64)], len)
     }
 
-    /// Makes a mask with the first `count` rows in it.
+    /// Creates a mask with the first `count` rows set.
     pub fn first(count: usize, len: usize) -> Self {
         let word = |at: usize| match count.saturating_sub(at * 64) {
             0 => 0,
@@ -30,7 +30,7 @@ impl RowMask {
         Self::from_words((0..len.div_ceil(64)).map(word).collect(), len)
     }
 
-    /// Makes a mask of the rows for which `test` is true; it is called once per row, in order.
+    /// Creates a mask of the rows for which `test` is true; it is called once per row, in order.
     pub fn from_fn(len: usize, mut test: impl FnMut(usize) -> bool) -> Self {
         let mut bits = Vec::with_capacity(len.div_ceil(64));
         for start in (0..len).step_by(64) {
@@ -41,7 +41,7 @@ impl RowMask {
         Self::from_words(bits, len)
     }
 
-    /// Makes a mask of words, lowest bit first; bits beyond the length are cleared, words missing are zero.
+    /// Creates a mask from words, lowest bit first; bits beyond the length are cleared, missing words are zero.
     pub fn from_words(mut bits: Vec<u64>, len: usize) -> Self {
         bits.resize(len.div_ceil(64), 0);
         let mut mask = Self {
@@ -53,34 +53,34 @@ impl RowMask {
         mask
     }
 
-    /// Number of rows it is over.
+    /// Number of rows covered, set or not.
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// Whether it is over no rows at all.
+    /// Whether the mask has length zero.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// Number of rows in it.
+    /// Number of set rows.
     pub fn count(&self) -> usize {
         self.count
     }
 
-    /// Its rows, 64 a word, lowest bit first.
+    /// The underlying words, lowest bit first.
     pub fn words(&self) -> &[u64] {
         &self.bits
     }
 
-    /// Whether a row is in it; false beyond the length.
+    /// Whether a row is set; false beyond the length.
     pub fn contains(&self, row: usize) -> bool {
         self.bits
             .get(row / 64)
             .is_some_and(|word| word >> (row % 64) & 1 == 1)
     }
 
-    /// Puts a row in or takes it out; rows beyond the length are ignored.
+    /// Sets or clears a row; rows beyond the length are ignored.
     pub fn set(&mut self, row: usize, inside: bool) {
         if row >= self.len {
             return;
@@ -92,7 +92,7 @@ impl RowMask {
         self.count = self.count + usize::from(inside) - usize::from(was_inside);
     }
 
-    /// Keeps the rows that are in both. Masks of one batch have one length; a shorter one lacks rows.
+    /// Intersects with `other`. Masks of one batch have the same length; a shorter one is zero-extended.
     pub fn and(&mut self, other: &Self) {
         for (at, word) in self.bits.iter_mut().enumerate() {
             *word &= other.bits.get(at).copied().unwrap_or(0);
@@ -108,7 +108,7 @@ impl RowMask {
         self.settle();
     }
 
-    /// Turns every row around.
+    /// Inverts the mask.
     pub fn not(&mut self) {
         for word in &mut self.bits {
             *word = !*word;
@@ -116,7 +116,7 @@ impl RowMask {
         self.settle();
     }
 
-    /// Lists the rows in it, ascending.
+    /// Iterates over the set rows in ascending order.
     pub fn iter(&self) -> impl Iterator<Item = usize> + '_ {
         self.bits.iter().enumerate().flat_map(|(at, word)| {
             let mut rest = *word;
@@ -128,7 +128,7 @@ impl RowMask {
         })
     }
 
-    /// Clears bits beyond the length, and counts the others.
+    /// Clears bits beyond the length and recomputes `count`.
     fn settle(&mut self) {
         let used = self.len % 64;
         if let Some(last) = self.bits.last_mut().filter(|_| used != 0) {

@@ -1,4 +1,4 @@
-//! The operands of a membership test, ready to be searched.
+//! Operand sets for membership tests.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use crate::types::Value;
 /// The operands of a membership test, all of one type, sorted and distinct.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Members {
-    /// Whether `false`, whether `true`.
+    /// Membership of `false` and of `true`.
     Bools([bool; 2]),
     /// Signed integers, and datetimes as milliseconds.
     Ints(Vec<i64>),
@@ -24,7 +24,7 @@ pub enum Members {
 }
 
 impl Members {
-    /// How many there are.
+    /// Number of members.
     pub fn len(&self) -> usize {
         match self {
             Self::Bools(wanted) => wanted.iter().filter(|wanted| **wanted).count(),
@@ -36,12 +36,12 @@ impl Members {
         }
     }
 
-    /// Whether there are none, which [`Members::of`] refuses.
+    /// Whether the set is empty; never true for a result of [`Members::of`].
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Sorts operands; `None` if there are none, or not all are of one type.
+    /// Sorts and deduplicates operands; `None` if there are none or their types differ.
     pub fn of(operands: &[Value]) -> Option<Self> {
         fn all<T>(operands: &[Value], pick: impl Fn(&Value) -> Option<T>) -> Option<Vec<T>> {
             operands.iter().map(pick).collect()

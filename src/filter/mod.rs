@@ -1,5 +1,5 @@
-//! Filters: JSON or text to tree, tree and schema to a bound filter, bound filter and rows to a bitmap, bound filter
-//! and stats to whether rows must be looked at.
+//! Filters: parsing (JSON or SQL-like text), binding to a schema, evaluation into a row bitmap, and pruning by segment
+//! statistics.
 //!
 //! Must not know: where rows are stored, who may see them. Read `eval.rs` first.
 

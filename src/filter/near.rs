@@ -1,9 +1,9 @@
-//! Whether a part of a text is a few edits away from a query.
+//! Fuzzy substring matching by edit distance.
 
-/// Bytes of a query, and thus characters, are no more than this.
+/// Maximum query length in bytes, and therefore in characters.
 const QUERY_MAX: usize = crate::types::limits::PATTERN_BYTES_MAX;
 
-/// A query, and how many characters may be others, too many or missing.
+/// A query and its maximum number of substitutions, insertions and deletions.
 #[derive(Debug)]
 pub(super) struct Near {
     query: Vec<char>,
@@ -24,11 +24,11 @@ impl Near {
         }
     }
 
-    /// The edit distance of the query from every part of the text that ends at a character, one character after the other
+    /// Computes, for each character in turn, the minimum edit distance between the query and any substring ending there
     /// (Sellers, 1980).
     pub(super) fn matches(&self, text: &str) -> bool {
         let n_query = self.query.len();
-        // How far the first so many characters of the query are from the nearest part that ends here.
+        // Distance from each prefix of the query to the closest substring that ends here.
         let mut distances = [0_u16; QUERY_MAX + 1];
         for (distance, number) in distances.iter_mut().zip(0..).take(n_query + 1) {
             *distance = number;
@@ -61,7 +61,7 @@ impl Near {
 mod tests {
     use super::Near;
 
-    /// The least number of edits between two texts.
+    /// Reference Levenshtein distance.
     fn distance(a: &[char], b: &[char]) -> usize {
         match (a, b) {
             ([], rest) | (rest, []) => rest.len(),

@@ -1,4 +1,4 @@
-//! Reads a filter out of its JSON array syntax.
+//! Parser for the JSON array syntax of filters.
 
 use serde_json::Value as Json;
 
@@ -8,10 +8,10 @@ use crate::types::document::RawValue;
 use crate::types::filter::{CompareOp, Filter, ListOp, PatternOp, TokenOp};
 use crate::types::limits;
 
-/// Most edits between a query and a part of a text.
+/// Maximum edit distance of a fuzzy filter.
 const FUZZY_EDITS_MAX: u64 = 2;
 
-/// What an operator makes of its operand.
+/// A leaf operator, grouped by operand type.
 #[derive(Debug, Clone, Copy)]
 enum Served {
     Compare(CompareOp),
@@ -21,7 +21,7 @@ enum Served {
     Tokens(TokenOp),
 }
 
-/// Finds an operator that is served by its name.
+/// Looks up a supported operator by name.
 fn served(name: &str) -> Option<Served> {
     let compare = CompareOp::ALL.into_iter().find(|op| op.name() == name);
     let list = || ListOp::ALL.into_iter().find(|op| op.name() == name);
@@ -38,23 +38,23 @@ fn served(name: &str) -> Option<Served> {
     }
 }
 
-/// A part of a text is like another.
+/// The fuzzy substring operator.
 const FUZZY: &str = "Fuzzy";
 
-/// Whether the public API has a filter operator of this name, served or not.
+/// Whether the public API has a filter operator of this name.
 pub fn is_operator(name: &str) -> bool {
     name == FUZZY || served(name).is_some()
 }
 
-/// Parses `filters`: arrays, or text as [`parse_text`] reads it. Errors: see `parse_at`.
+/// Parses `filters`, in array syntax or as text (see [`parse_text`]). Errors: see `parse_at`.
 pub fn parse(json: &Json) -> Result<Filter> {
     parse_at("filters", json)
 }
 
-/// Parses a filter found under the key `root`, which messages start their path with: arrays, or text.
+/// Parses a filter in array syntax or as text. `root` is its request key, which starts the path in error messages.
 ///
 /// Errors: `Malformed` for a wrong shape or an unknown operator, `InvalidRequest` (`unsupported`) for an
-/// operator of the public API that is not served, `InvalidRequest` beyond the depth and size limits.
+/// unimplemented feature of the public API, `InvalidRequest` beyond the depth and size limits.
 pub fn parse_at(root: &str, json: &Json) -> Result<Filter> {
     if let Json::String(text) = json {
         return parse_text(root, text);
@@ -67,7 +67,7 @@ pub fn parse_at(root: &str, json: &Json) -> Result<Filter> {
     parser.filter(json, 1)
 }
 
-/// Takes a JSON value over as it is; lists of numbers stay flat where f64 holds them exactly.
+/// Converts a JSON value without coercion; number lists stay flat if f64 represents them exactly.
 pub fn raw(json: &Json) -> RawValue {
     match json {
         Json::Null => RawValue::Null,
@@ -92,7 +92,7 @@ fn raw_number(number: &serde_json::Number) -> RawValue {
     } else if let Some(value) = number.as_u64() {
         RawValue::Uint(value)
     } else {
-        // Always finite: the JSON reader refuses what f64 cannot hold.
+        // Always finite: the JSON parser rejects numbers outside the range of f64.
         RawValue::Float(number.as_f64().unwrap_or(0.0))
     }
 }
@@ -118,7 +118,7 @@ fn numbers(items: &[Json]) -> Option<RawValue> {
     (!values.is_empty()).then_some(RawValue::Numbers { values, integers })
 }
 
-/// The integer as f64, where no other one has the same.
+/// Converts an integer to f64, unless another integer maps to the same float.
 fn exact(value: i128) -> Option<f64> {
     let float = value as f64;
     RawValue::integer_of(float).map(|_| float)
@@ -254,7 +254,7 @@ impl Parser {
                     Err(parser.malformed(expected, type_name(step)))
                 });
             };
-            // Three characters in a row stay as they are, whatever the edits do.
+            // Guarantees that at least one trigram survives the edits.
             if distance > FUZZY_EDITS_MAX || chars < 3 * (distance + 1) {
                 let message = format!(
                     "`{}`: `max_edit_distance`: expected `distance` 0 to {FUZZY_EDITS_MAX} and `min_query_chars` of 3 (distance + 1) or more, found {distance} and {chars}",
@@ -280,7 +280,7 @@ impl Parser {
         }
     }
 
-    /// The options of an operator on tokens.
+    /// Parses the options of a token operator.
     fn last_as_prefix(&self, options: &Json) -> Result<bool> {
         let Json::Object(fields) = options else {
             return Err(self.malformed("a map of options", type_name(options)));
@@ -314,7 +314,7 @@ impl Parser {
                 op,
                 value: self.operand(operand)?,
             },
-            // It has options, and is read where they are.
+            // Token operators take options and are handled in `leaf`.
             Served::Tokens(_) => return Err(self.malformed("another operator", "one on tokens")),
             Served::Pattern(op) => {
                 self.count_pattern()?;
@@ -341,8 +341,8 @@ impl Parser {
         }
     }
 
-    /// The operands of `In`. One that is no list counts as a list of one: the public API's own tests
-    /// write it so for array attributes.
+    /// Parses the operands of `In`. A scalar counts as a one-element list: the public API's own tests rely on this for
+    /// array attributes.
     fn list(&mut self, json: &Json) -> Result<Vec<RawValue>> {
         let Json::Array(items) = json else {
             return match json {
@@ -371,7 +371,7 @@ impl Parser {
         Ok(())
     }
 
-    /// Runs a step one index deeper in the path; an error keeps the path it was made with.
+    /// Runs `step` with `index` appended to the error path.
     fn at<T>(&mut self, index: usize, step: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
         let len = self.path.len();
         self.path.push_str(&format!("[{index}]"));

@@ -1,4 +1,4 @@
-//! Globs, regular expressions and texts to come near to, compiled once for a query within bounds, then asked row by row.
+//! Glob, regex and fuzzy patterns: compiled once per query within size limits, then matched row by row.
 
 use regex::{Regex, RegexBuilder};
 
@@ -6,21 +6,21 @@ use super::glob;
 use super::near::Near;
 use crate::types::limits;
 
-/// How a pattern is written.
+/// The pattern language.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Syntax {
-    /// A glob, which all of the text must fit.
+    /// A glob, matched against the whole text.
     Glob {
-        /// Whether case counts.
+        /// Whether matching is case-insensitive.
         fold_case: bool,
     },
-    /// A regular expression, which a part of the text must fit.
+    /// A regular expression, matched against any substring.
     Regex,
-    /// A text, which a part of the text must be like.
+    /// A string, fuzzily matched against any substring.
     Near {
-        /// How many characters may be others, too many or missing.
+        /// Maximum edit distance.
         edits: u8,
-        /// Whether case counts for nothing.
+        /// Whether matching is case-insensitive.
         fold_case: bool,
     },
 }
@@ -31,8 +31,7 @@ enum Test {
     Near(Near),
 }
 
-/// A compiled pattern. Matching takes time linear in the text and no memory of its own but a cache that
-/// threads keep.
+/// A compiled pattern. Matching is linear in the text and allocates nothing but a per-thread cache.
 #[derive(Debug)]
 pub struct Pattern {
     source: String,
@@ -42,7 +41,7 @@ pub struct Pattern {
 }
 
 impl Pattern {
-    /// Compiles a pattern. Errors: what is wrong with it, for people; also where it is too large.
+    /// Compiles a pattern. Errors: a description of the syntax error or the exceeded size limit.
     pub fn compile(source: &str, syntax: Syntax) -> Result<Self, String> {
         if source.len() > limits::PATTERN_BYTES_MAX {
             return Err(format!(
@@ -76,7 +75,7 @@ impl Pattern {
         })
     }
 
-    /// Whether a text fits.
+    /// Whether `text` matches.
     pub fn matches(&self, text: &str) -> bool {
         match &self.test {
             Test::Regex(regex) => regex.is_match(text),
@@ -84,7 +83,7 @@ impl Pattern {
         }
     }
 
-    /// What every text that fits starts with; empty where nothing is known.
+    /// The literal prefix of every match; empty if unknown.
     pub fn prefix(&self) -> &str {
         &self.prefix
     }
@@ -107,7 +106,7 @@ fn build(expression: &str, fold_case: bool, dot_is_all: bool) -> Result<Regex, S
             regex::Error::CompiledTooBig(most) => {
                 format!("compiled it is larger than {most} bytes")
             }
-            // Its text draws the pattern over several lines; the last one says what is wrong.
+            // The message quotes the pattern over several lines; the last line has the reason.
             other => {
                 let text = other.to_string();
                 let last = text.lines().last().unwrap_or("it is not valid");

@@ -1,5 +1,5 @@
-//! Decides from a segment's stats alone whether a filter can match any of its rows. Whatever is not sure
-//! is `Maybe`: that costs time, the other two would cost answers.
+//! Segment pruning: decides from statistics alone whether a filter can match any row. Uncertain cases are `Maybe`, which
+//! only costs time; a wrong `Never` or `Always` would change results.
 
 use std::cmp::Ordering;
 
@@ -7,14 +7,14 @@ use super::bound::{BoundFilter, Comparison, Target};
 use super::members::Members;
 use crate::types::{Bound, Stats, Timestamp, Value};
 
-/// How many rows of a segment a filter matches.
+/// The result of testing a filter against a segment's statistics.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Verdict {
-    /// None, for sure.
+    /// No row matches.
     Never,
-    /// Nobody knows without looking.
+    /// The rows must be evaluated.
     Maybe,
-    /// All, for sure.
+    /// Every row matches.
     Always,
 }
 
@@ -31,13 +31,13 @@ impl Verdict {
         }
     }
 
-    /// The verdict of two kinds of rows that are both there.
+    /// Combines the verdicts of two non-empty sets of rows.
     fn beside(self, other: Self) -> Self {
         if self == other { self } else { Self::Maybe }
     }
 }
 
-/// Judges a filter by stats, which are of all rows of the segment, dead ones included.
+/// Tests a filter against statistics, which cover all rows of the segment, including deleted ones.
 pub fn prune(filter: &BoundFilter, stats: &Stats) -> Verdict {
     match filter {
         BoundFilter::Constant(value) => Verdict::of(*value),
@@ -69,7 +69,7 @@ pub fn prune(filter: &BoundFilter, stats: &Stats) -> Verdict {
                 range.judge(present, Verdict::Never)
             })
         }
-        // Stats are of scalars alone.
+        // Statistics cover only scalars.
         BoundFilter::AnyElement { .. } | BoundFilter::Tokens { .. } => Verdict::Maybe,
         BoundFilter::Matches { target, pattern } => {
             Range::of(stats, *target).map_or(Verdict::Maybe, |range| {
@@ -96,11 +96,11 @@ fn all(verdicts: impl Iterator<Item = Verdict>) -> Verdict {
     found
 }
 
-/// What is known of the values of one attribute. Its ends need not be values.
+/// The value range of an attribute. The bounds need not occur as values.
 struct Range<'a> {
     min: Option<&'a Bound>,
     max: Option<&'a Bound>,
-    /// All values, where they are known.
+    /// All distinct values, if known.
     values: Option<&'a [Bound]>,
     has_nulls: bool,
 }
@@ -123,19 +123,19 @@ impl<'a> Range<'a> {
         }
     }
 
-    /// Joins the verdict on rows with a value and that on rows without, as far as there are any.
+    /// Combines the verdicts for non-null and null rows, ignoring an empty group.
     fn judge(&self, present: Verdict, missing: Verdict) -> Verdict {
         match (self.min.is_some(), self.has_nulls) {
             (true, true) => present.beside(missing),
             (true, false) => present,
             (false, true) => missing,
-            // No row at all, or stats that make no sense.
+            // No rows, or inconsistent statistics.
             (false, false) => Verdict::Maybe,
         }
     }
 
-    /// The verdict on rows with a value, from a test of each value; `None` where the values are not known, or the
-    /// test says nothing of one.
+    /// The verdict for non-null rows, from testing each distinct value; `None` if the values are unknown or a test is
+    /// inconclusive.
     fn by_values(&self, test: impl Fn(&Bound) -> Option<bool>) -> Option<Verdict> {
         let values = self.values.filter(|values| !values.is_empty())?;
         let mut verdicts = values.iter().map(|value| test(value).map(Verdict::of));
@@ -143,7 +143,7 @@ impl<'a> Range<'a> {
         verdicts.try_fold(first, |all, one| Some(all.beside(one?)))
     }
 
-    /// The verdict on rows with a value.
+    /// The verdict for non-null rows.
     fn compare(&self, comparison: Comparison, operand: &Value) -> Verdict {
         let min = self.min.and_then(|min| order(min, operand));
         let max = self.max.and_then(|max| order(max, operand));
@@ -162,7 +162,7 @@ impl<'a> Range<'a> {
         }
     }
 
-    /// The verdict on rows with a value.
+    /// The verdict for non-null rows.
     fn is_in(&self, members: &Members) -> Verdict {
         match members {
             Members::Bools(wanted) => {
@@ -185,8 +185,7 @@ impl<'a> Range<'a> {
         }
     }
 
-    /// Looks at the first member that is not below the range: of all members it alone decides whether one
-    /// is inside.
+    /// Tests only the first member not below the minimum: if any member is in the range, that one is.
     fn within<T>(&self, sorted: &[T], value: impl Fn(&T) -> Value) -> Verdict {
         let from = sorted.partition_point(|member| {
             let order = self.min.and_then(|min| order(min, &value(member)));
@@ -195,14 +194,14 @@ impl<'a> Range<'a> {
         self.any_of(sorted.iter().skip(from).take(1).map(value))
     }
 
-    /// The verdict on rows with a value, of a test that only text with this start can pass.
+    /// The verdict for non-null rows, for a predicate that requires `prefix`.
     fn starts_with(&self, prefix: &str) -> Verdict {
         let prefix = prefix.as_bytes();
         let text = |bound: Option<&'a Bound>| match bound {
             Some(Bound::String(text)) => Some(text.as_bytes()),
             _ => None,
         };
-        // Text with the prefix is not below it, and up to the prefix's length not above it.
+        // A match sorts at or after the prefix, and equals it when truncated to the prefix's length.
         let all_below = text(self.max).is_some_and(|max| max < prefix);
         let all_above =
             text(self.min).is_some_and(|min| &min[..min.len().min(prefix.len())] > prefix);
@@ -219,8 +218,7 @@ impl<'a> Range<'a> {
     }
 }
 
-/// The verdict on `value < operand` where `all` says it of the largest value and `any` of the smallest; so
-/// too for the other direction.
+/// The verdict for `value < operand`, given its result for the maximum (`all`) and the minimum (`any`); mirrored for `>`.
 fn one_sided(all: Option<bool>, any: Option<bool>) -> Verdict {
     match (all, any) {
         (Some(true), _) => Verdict::Always,
@@ -229,7 +227,7 @@ fn one_sided(all: Option<bool>, any: Option<bool>) -> Verdict {
     }
 }
 
-/// Whether a value compares so; `None` if it is of another type than the operand.
+/// Evaluates a comparison; `None` on a type mismatch.
 fn compares(value: &Bound, comparison: Comparison, operand: &Value) -> Option<bool> {
     let order = order(value, operand)?;
     Some(match comparison {
@@ -241,7 +239,7 @@ fn compares(value: &Bound, comparison: Comparison, operand: &Value) -> Option<bo
     })
 }
 
-/// Whether a value is a member; `None` if it is of another type than the members.
+/// Tests membership; `None` on a type mismatch.
 fn contains(members: &Members, value: &Bound) -> Option<bool> {
     Some(match (members, value) {
         (Members::Bools(wanted), Bound::Bool(value)) => wanted[usize::from(*value)],

@@ -16,8 +16,7 @@ use crate::types::{
     VectorElement,
 };
 
-/// One attribute of every scalar and array type, named after it, one unknown list, one vector, and one
-/// that is not filterable.
+/// A schema with an attribute named after each scalar and array type, an unknown list, a vector and an unfilterable attribute.
 fn schema(id_kind: IdKind) -> NamespaceSchema {
     let mut schema = NamespaceSchema {
         id_kind: Some(id_kind),
@@ -183,7 +182,7 @@ fn list_test(
         .boxed()
 }
 
-/// Patterns, and what they mean, of globs and of regular expressions.
+/// The reference predicate of a glob or regex pattern.
 type Meaning = fn(&str) -> bool;
 const GLOBS: [(&str, Meaning); 5] = [
     ("*", |_| true),
@@ -258,7 +257,7 @@ fn filters(id_kind: IdKind) -> impl Strategy<Value = Filter> {
     })
 }
 
-/// Reads back what `as_raw` wrote, for an attribute whose values look like `kind`.
+/// Inverts `as_raw` for an attribute of type `kind`.
 fn from_raw(kind: AttributeType, raw: &RawValue) -> Value {
     let text = |text: &str| match kind {
         AttributeType::Scalar(ScalarType::Datetime)
@@ -294,7 +293,7 @@ impl FromIterator<Value> for Value {
     }
 }
 
-/// The referee: one row at a time, straight from the meaning of each operator.
+/// Reference evaluator: applies each operator's definition to one row.
 fn matches(filter: &Filter, look: &dyn Fn(&str) -> (AttributeType, Value)) -> bool {
     match filter {
         Filter::And(children) => children.iter().all(|child| matches(child, look)),
@@ -306,7 +305,7 @@ fn matches(filter: &Filter, look: &dyn Fn(&str) -> (AttributeType, Value)) -> bo
             value,
         } => {
             let (kind, found) = look(attribute);
-            // `total_cmp` puts null below everything, which is all there is to say about null.
+            // `total_cmp` sorts null first, so null needs no special case.
             let order = found.total_cmp(&from_raw(kind, value));
             match op {
                 CompareOp::Eq => order.is_eq(),

@@ -1,7 +1,7 @@
-//! Reads a filter out of text such as `category = 'tech' AND year >= 2020`, by writing it as the JSON that
-//! the other parser reads: one set of limits. `nulls.rs` then gives missing values the meaning they have in SQL.
+//! Parser for SQL-like filters such as `category = 'tech' AND year >= 2020`. Translates to the JSON syntax, so that both
+//! share one set of limits; `nulls.rs` then applies SQL's null semantics.
 //!
-//! `NOT` binds tighter than `AND`, `AND` tighter than `OR`. Keywords are of any case.
+//! `NOT` binds tighter than `AND`, `AND` tighter than `OR`. Keywords are case-insensitive.
 
 mod lex;
 mod nulls;
@@ -13,9 +13,9 @@ use crate::error::{Error, Result};
 use crate::types::filter::Filter;
 use crate::types::limits;
 
-/// Parses a filter that is text, found under the key `root`.
+/// Parses the SQL-like filter under the request key `root`.
 ///
-/// Errors: `Malformed` where it is no such text; as [`super::parse_at`] otherwise.
+/// Errors: `Malformed` for a syntax error; otherwise as [`super::parse_at`].
 pub(super) fn parse_text(root: &str, text: &str) -> Result<Filter> {
     if text.len() > limits::FILTER_TEXT_BYTES_MAX {
         return Err(Error::invalid(format!(
@@ -39,7 +39,7 @@ struct Parser<'a> {
 }
 
 impl Parser<'_> {
-    /// `a OR b ...`; `depth` is that of the filter returned, at most.
+    /// Parses `a OR b ...`; `depth` is an upper bound on the nesting level of the result.
     fn any_of(&mut self, depth: usize) -> Result<Json> {
         let mut children = vec![self.all_of(depth + 1)?];
         while self.lexer.take_word("OR")? {
@@ -87,7 +87,7 @@ impl Parser<'_> {
         self.test(name)
     }
 
-    /// What follows an attribute.
+    /// Parses the operator and operand after an attribute name.
     fn test(&mut self, name: String) -> Result<Json> {
         if let Some(op) = self.comparison()? {
             return Ok(json!([name, op, self.value()?]));
@@ -192,7 +192,7 @@ impl Parser<'_> {
     }
 }
 
-/// Several filters by an operator, or the one there is.
+/// Combines filters with `op`; a single filter is returned unwrapped.
 fn joined(op: &str, mut children: Vec<Json>) -> Json {
     match children.pop() {
         Some(only) if children.is_empty() => only,

@@ -1,47 +1,47 @@
-//! Tests of text by its tokens.
+//! Token predicates on text.
 
 use crate::text::{Analyzer, Asked};
 use crate::types::filter::TokenOp;
 use crate::types::{Analysis, Tokenizer};
 
-/// Between two elements of a list: no sequence reaches from one to the next.
+/// Position gap between list elements, so that no phrase spans two of them.
 const GAP: usize = 1 << 16;
 
-/// What is asked of the tokens of a text.
+/// A predicate on the tokens of a text.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TokenTest {
-    /// How the text is cut.
+    /// The analyzer settings.
     pub analysis: Analysis,
-    /// Whether each of them is wanted, any, or all in a row.
+    /// The match mode: all tokens, any token, or a phrase.
     pub op: TokenOp,
-    /// The tokens; there is one at least.
+    /// The query tokens; never empty.
     pub asked: Asked,
 }
 
-/// Tests one text after the other.
+/// Reusable state for matching many rows.
 pub(super) struct Matcher<'a> {
     test: &'a TokenTest,
     analyzer: Analyzer,
-    /// What is wanted, ascending, each with its place in the query; of sequences more than once.
+    /// Sorted query tokens with their positions; duplicates are kept only for phrases.
     wanted: Vec<(&'a str, usize)>,
-    /// Begins of possible sequences, one for each of their tokens found.
+    /// Candidate phrase start positions, one per matched token.
     starts: Vec<usize>,
-    /// Which of the wanted ones were found.
+    /// Match flags for the query tokens.
     found: Vec<bool>,
 }
 
 impl TokenTest {
-    /// Whether it takes no more than knowing which tokens a text has.
+    /// Whether the predicate is independent of token positions.
     pub fn is_of_sets(&self) -> bool {
         self.op != TokenOp::Sequence
     }
 
-    /// Whether each token is wanted, not any of them.
+    /// Whether all tokens are required rather than any.
     pub fn wants_each(&self) -> bool {
         self.op != TokenOp::Any
     }
 
-    /// What every text that passes has: each of the tokens.
+    /// The all-tokens form of this predicate: a necessary condition for a phrase match.
     #[must_use]
     pub fn each(&self) -> Self {
         Self {
@@ -68,7 +68,7 @@ impl TokenTest {
 }
 
 impl Matcher<'_> {
-    /// Whether the texts of a row pass, taken together.
+    /// Whether the texts of a row, taken together, match.
     pub(super) fn fits<'t>(&mut self, texts: impl Iterator<Item = &'t str>) -> bool {
         let Self {
             test,
@@ -84,7 +84,7 @@ impl Matcher<'_> {
         let enough = match test.op {
             TokenOp::Any => 1,
             TokenOp::All => n_asked,
-            // Where the tokens stand matters too.
+            // Positions matter too, so there is no early exit.
             TokenOp::Sequence => usize::MAX,
         };
         let gap = match test.analysis.tokenizer {

@@ -1,37 +1,37 @@
-//! Catching up with the log: read slots n+1.. until one is missing, then prove the old state's anchor.
+//! Catching up with the log: read slots n+1.. until one is missing, then verify the old state's anchor.
 //!
-//! The way on of a strong read whose probe found something, and of a writer after a lost slot. Entries read are tentative until the anchor of the state *before* them, read
-//! after the last of them, holds: a stale node could otherwise adopt a void block head left by another
-//! stale writer and then trust it.
+//! Used by a strong read whose probe found a new slot, and by a writer that lost a slot. Entries are tentative until the
+//! anchor of the state *before* them is verified, after the last of them was read. Otherwise a stale node could adopt,
+//! and then trust, a void block head left by another stale writer.
 
 use super::entry::{Entry, SlotHeader};
 use super::state::{Anchor, Applied, State};
 use crate::error::Result;
 use crate::types::{SlotName, WalSeq};
 
-/// What to do next.
+/// The next action for the driver.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum AdvanceStep {
-    /// Read this slot, whole.
+    /// Read this slot in full.
     ReadSlot {
-        /// Which.
+        /// The slot to read.
         slot: SlotName,
     },
     /// Check this anchor, with a read that starts now, after the slot reads.
     CheckAnchor(Anchor),
-    /// Done: the tentative state is the current one, as of the last missing slot, or the one asked for.
+    /// Done: the tentative state was current when the next slot was found missing, or is the requested one.
     Current,
-    /// Done: this node slept past a truncation. Discard everything and open again.
+    /// Done: this node missed a truncation. Discard everything and reopen.
     Reopen,
 }
 
-/// What a store answered.
+/// The store's response to the previous step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum AdvanceEvent {
-    /// The slot is not there. `fresh`: the store's own clock proves that no slot after the last anchored
+    /// The slot does not exist. `fresh`: the store's own clock proves that no slot after the last anchored
     /// state can have been deleted yet, so that a missing slot was never written.
     Missing {
-        /// See above.
+        /// Whether the anchor check may be skipped.
         fresh: bool,
     },
     /// The anchor holds.
@@ -40,7 +40,7 @@ pub enum AdvanceEvent {
     AnchorBroken,
 }
 
-/// A node on its way from a state to the newest one.
+/// State machine that advances a state to the end of the log.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Advance {
     old_anchor: Anchor,
@@ -55,8 +55,8 @@ impl Advance {
         Self::begin_until(state, WalSeq(u64::MAX))
     }
 
-    /// Begins at `state`, and ends at the state of slot `until`, or before it where that slot is missing. From before
-    /// the first slot it ends without an anchor: whoever asks must know that the log was never truncated.
+    /// Begins at `state` and stops at slot `until`, or earlier at a missing slot. From the initial state, `until` is
+    /// reached without an anchor check: the caller must know that the log was never truncated.
     pub fn begin_until(state: State, until: WalSeq) -> (Self, AdvanceStep) {
         let advance = Self {
             old_anchor: state.anchor(),
@@ -67,15 +67,15 @@ impl Advance {
         (advance, step)
     }
 
-    /// Takes a slot that was read and goes on to the next one.
+    /// Applies a slot that was read and returns the next step.
     ///
-    /// Errors: `Corrupted` if the slot is not the one asked for or breaks a rule.
+    /// Errors: `Corrupted` if the slot is not the requested one or violates an invariant.
     pub fn found(&mut self, header: &SlotHeader, entry: &Entry) -> Result<(Applied, AdvanceStep)> {
         let applied = self.tentative.apply(header, entry)?;
         Ok((applied, self.read_next()))
     }
 
-    /// Takes any other answer.
+    /// Handles any response other than a slot.
     pub fn step(&mut self, event: AdvanceEvent) -> AdvanceStep {
         match event {
             AdvanceEvent::Missing { fresh: true } | AdvanceEvent::AnchorHolds => {
@@ -91,7 +91,7 @@ impl Advance {
         self.tentative
     }
 
-    /// The state reached so far, tentative.
+    /// The tentative state reached so far.
     pub fn tentative(&self) -> &State {
         &self.tentative
     }

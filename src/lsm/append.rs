@@ -1,63 +1,62 @@
-//! The only commit: put slot n+1 if it is absent, resolve what happened, prove it by the anchor.
+//! The only commit path: put slot n+1 if absent, resolve the outcome, verify the anchor.
 //!
-//! A machine without IO: it is told what a store answered and says what to ask next. The server and the
-//! model drive this same code.
+//! A sans-IO state machine: consumes store responses and emits the next request. The server and the model drive the same code.
 
 use super::state::{Anchor, State};
 use crate::types::{Nonce, SlotName};
 
-/// How often one question is asked again before the outcome is given up as unknown.
+/// Maximum retries before the outcome is reported as unknown.
 const TRIES_MAX: u32 = 8;
 
-/// What to do next.
+/// The next action for the driver.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum AppendStep {
     /// Put this slot if absent, once, carrying this nonce.
     Create {
-        /// Where.
+        /// The slot to create.
         slot: SlotName,
         /// The nonce, fresh in this request.
         nonce: Nonce,
     },
     /// Read the header of this slot.
     ReadSlot {
-        /// Which.
+        /// The slot to read.
         slot: SlotName,
     },
     /// Check this anchor, with a read that starts now.
     CheckAnchor(Anchor),
     /// Done: the entry is slot n+1, and every later strong read sees it.
     Committed(Nonce),
-    /// Done: the slot holds another writer's entry. Catch up under the advance rule. If that holds, the
-    /// batch is certainly not in the log: evaluate again, append again. If it ends in a reopen, the slot
-    /// may have been a void one over our own truncated commit: look the batch up by its id.
+    /// Done: the slot holds another writer's entry, so advance. If that succeeds, the batch is definitely not in the log:
+    /// re-evaluate and append again. If it ends in a reopen, the slot may have been a void one written over our own
+    /// truncated commit: look the batch up by its id.
     Lost,
-    /// Done: this node slept past a truncation and the outcome is unknown. Discard the state, open
-    /// again, look the batch up by its id.
+    /// Done: this node missed a truncation and the outcome is unknown. Discard the state, reopen, and look the batch up
+    /// by its id.
     Reopen,
-    /// Done: the outcome is unknown and stays so.
+    /// Done: the outcome could not be resolved.
     GiveUp,
 }
 
-/// What a store answered.
+/// The store's response to the previous step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum AppendEvent {
-    /// The create happened. `fresh`: the store's own clock proves that no slot after the last anchored
+    /// The create succeeded. `fresh`: the store's own clock proves that no slot after the last anchored
     /// state can have been deleted yet.
     Created {
-        /// See above.
+        /// Whether the anchor check may be skipped.
         fresh: bool,
     },
-    /// The create was refused since the name exists, as far as the store says.
+    /// The store rejected the create, reporting that the key exists.
     Exists,
-    /// The create has no clear outcome.
+    /// The outcome of the create is unknown.
     Unknown,
     /// The slot was read and carries this nonce.
     SlotFound {
         /// The nonce.
         nonce: Nonce,
     },
-    /// The slot is not there.
+    /// The slot does not exist.
     SlotMissing,
     /// The slot could not be read.
     SlotUnread,
@@ -69,7 +68,7 @@ pub enum AppendEvent {
     AnchorUnread,
 }
 
-/// One batch on its way into slot n+1.
+/// State machine that commits one batch to slot n+1.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Append {
     slot: SlotName,
@@ -84,7 +83,7 @@ impl Append {
     pub fn begin(state: &State, nonce: Nonce) -> (Self, AppendStep) {
         let append = Self {
             slot: state.next_slot(),
-            // The head of the block of state n, also when slot n+1 opens a new block.
+            // The head of state n's block, even if slot n+1 opens a new block.
             anchor: state.anchor(),
             nonces: vec![nonce],
             mine: None,
@@ -97,7 +96,7 @@ impl Append {
         (append, step)
     }
 
-    /// Takes what happened and says what is next; `fresh_nonce` is used only if a create is repeated.
+    /// Handles a response and returns the next step; `fresh_nonce` is used only if a create is retried.
     pub fn step(&mut self, event: AppendEvent, fresh_nonce: Nonce) -> AppendStep {
         match event {
             AppendEvent::Created { fresh } => {
@@ -111,9 +110,9 @@ impl Append {
             }
             AppendEvent::SlotFound { .. } => AppendStep::Lost,
             AppendEvent::SlotMissing => {
-                // The same slot, the same body, a fresh nonce: never another slot while this one's
-                // outcome is open, and never a nonce twice, since a repeat could revive a deleted head
-                // that somebody trusts.
+                // Retry the same slot and body with a fresh nonce. Never move to another slot while this outcome is
+                // unresolved, and never reuse a nonce: that could recreate a deleted head that another node uses as its
+                // anchor.
                 if !self.may_try() {
                     return AppendStep::GiveUp;
                 }

@@ -1,4 +1,4 @@
-//! The hash chain of a log: each slot names the one before it by its hash, so that nobody can change the past unnoticed.
+//! The log's hash chain: each slot records its predecessor's hash, which makes history tamper-evident.
 
 use super::entry::SlotHeader;
 use crate::error::{Error, Result};
@@ -7,21 +7,20 @@ use crate::types::SlotHash;
 /// The hash chain at one slot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Link {
-    /// The hash of the slot before; none where the chain begins.
+    /// The hash of the previous slot; `None` at the start of the chain.
     pub previous: Option<SlotHash>,
-    /// The hash of this slot; none where only its header is known.
+    /// The hash of this slot; `None` if only its header is known.
     pub hash: Option<SlotHash>,
 }
 
 impl Link {
-    /// The format level of slots that have one.
+    /// The format level that introduced links.
     pub const LEVEL: u16 = 3;
 }
 
-/// Checks that a slot names the one before it, whose hash is `last`.
+/// Checks that a slot links to its predecessor, whose hash is `last`.
 ///
-/// A slot without a link is older than hash chains, or took the place of a damaged one: the chain begins anew after it. Errors:
-/// `Corrupted`.
+/// A slot without a link predates hash chains or replaced a corrupt slot; the chain restarts after it. Errors: `Corrupted`.
 pub(super) fn check(last: Option<SlotHash>, slot: &SlotHeader) -> Result<()> {
     let (Some(last), Some(link)) = (last, slot.link) else {
         return Ok(());

@@ -1,4 +1,4 @@
-//! What a slot says.
+//! Log entries and slot headers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,34 +12,34 @@ use super::state::Rotation;
 use crate::types::sequence::hex16;
 use crate::types::{NamespaceSchema, Nonce, SlotName, Timestamp, WalSeq};
 
-/// The facts about a slot that are not its entry: where it lies, whose it is, how large.
+/// Slot metadata: position, nonce and size.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct SlotHeader {
-    /// Its sequence.
+    /// The sequence number.
     pub seq: WalSeq,
-    /// Its place, a function of the state before it.
+    /// The slot's location, determined by the preceding state.
     pub slot: SlotName,
-    /// The nonce of the create request that made it.
+    /// The nonce of the create request that wrote the slot.
     pub nonce: Nonce,
-    /// The writer's wall clock: for people, never for decisions.
+    /// The writer's wall clock: informational, never used for decisions.
     pub written_at: Timestamp,
     /// Bytes of the body.
     pub body_bytes: u64,
-    /// Its place in the hash chain; none in slots of format levels 1 and 2.
+    /// The hash chain link; `None` at format levels 1 and 2.
     pub link: Option<Link>,
 }
 
-/// A 16-byte id: of a batch, a pin, an idempotency key.
+/// A 16-byte id of a batch, a pin or an idempotency key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Id16(#[serde(with = "hex16")] pub u128);
 
-/// A request inside a write entry that its client may repeat.
+/// The idempotency record of one request in a write entry.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct KeyedRequest {
     /// Hash of its `Idempotency-Key`.
     pub key: Id16,
-    /// Hash of its body: the same key with another body is refused.
+    /// Hash of its body: reusing the key with a different body is rejected.
     pub body: Id16,
     /// Rows upserted, if it had upserts.
     pub rows_upserted: Option<u64>,
@@ -55,18 +55,18 @@ pub struct KeyedRequest {
     pub bytes_written: u64,
 }
 
-/// A group of write requests that commit together. The rows lie beside it in the slot.
+/// A group of write requests that commit together. The rows are stored separately in the same slot.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct WriteEntry {
-    /// Lets the writer find its own batch when an anchor did not hold.
+    /// Lets the writer find its own batch after a failed anchor check.
     pub batch: Id16,
-    /// Requests that asked to be remembered.
+    /// Requests that carried an idempotency key.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub keyed: Vec<KeyedRequest>,
-    /// The whole schema after this entry, where it grew.
+    /// The full schema after this entry, if it changed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub schema: Option<Arc<NamespaceSchema>>,
-    /// The API keys that its requests were sent with, in the order of the rows and of the deletes; none where no keys are set.
+    /// The API keys of the requests, in row and delete order; empty if no keys are configured.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub authors: Vec<Author>,
 }
@@ -76,13 +76,13 @@ pub struct WriteEntry {
 pub struct Author {
     /// The name of the key.
     pub key: Arc<str>,
-    /// The next so many rows.
+    /// Number of consecutive rows written with this key.
     pub rows: u64,
-    /// The next so many deletes.
+    /// Number of consecutive deletes sent with this key.
     pub deletes: u64,
 }
 
-/// Why somebody claims the right to upload objects under a sequence.
+/// The purpose of a claim to upload objects under a sequence.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ClaimKind {
@@ -92,20 +92,20 @@ pub enum ClaimKind {
     Write,
     /// To give one segment a new index file.
     IndexBuild,
-    /// To merge segments into fewer, or to leave deleted rows behind.
+    /// To merge segments or purge deleted rows.
     Compact,
 }
 
-/// What a slot says. Kind numbers are permanent; `format::wal` has the table, with the kinds that are
-/// reserved for later versions and refused by this one.
+/// A log entry. Kind numbers are permanent; `format::wal` has the table, including kinds that are reserved for later
+/// versions and rejected by this one.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum Entry {
     /// The first entry of a namespace.
     Init {
-        /// When it was created, by its creator's clock.
+        /// Creation time, by the creating node's clock.
         created_at_ms: i64,
-        /// When its blocks close, where not as usual: its creator decides for all.
+        /// Block rotation limits, if not the default; fixed at creation for all nodes.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         rotation: Option<Rotation>,
     },
@@ -113,9 +113,9 @@ pub enum Entry {
     Write(WriteEntry),
     /// Authorises uploads under this entry's sequence, until it is committed or aborted.
     Claim {
-        /// What for.
+        /// The claim's purpose.
         claim: ClaimKind,
-        /// The segments that a merge takes, ascending; none for other work.
+        /// The input segments of a merge, ascending; empty for other claims.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         inputs: Vec<SegmentId>,
     },
@@ -124,7 +124,7 @@ pub enum Entry {
         /// Sequence of the claim.
         claim: WalSeq,
     },
-    /// Rows up to `up_to` now live in segments.
+    /// Moves the rows up to `up_to` into segments.
     Flush {
         /// Sequence of the claim.
         claim: WalSeq,
@@ -132,97 +132,96 @@ pub enum Entry {
         base: WalSeq,
         /// The new `flushed_seq`.
         up_to: WalSeq,
-        /// The segments that hold the rows of the range that still lived at `up_to`, if any did.
+        /// New segments with the range's rows that were still live at `up_to`, if any.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         segments: Vec<Segment>,
         /// Rows of older segments that entries of the range deleted or superseded.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         deletions: Vec<DeletionUpdate>,
     },
-    /// The live rows of some segments now live in others.
+    /// Replaces segments with new ones that hold their live rows.
     Compact {
         /// Sequence of the claim.
         claim: WalSeq,
-        /// The segments that leave: those that the claim named.
+        /// The segments to remove: exactly those named in the claim.
         inputs: Vec<MergeInput>,
-        /// The segments that come, if any row lived.
+        /// The segments to add; empty if no row was live.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         outputs: Vec<Segment>,
     },
-    /// A segment has another index file now.
+    /// Replaces a segment's index file.
     IndexBuild {
         /// Sequence of the claim.
         claim: WalSeq,
-        /// The file, and what it replaces.
+        /// The new file and the one it replaces.
         built: Box<IndexUpdate>,
     },
-    /// Changes the schema alone.
+    /// Changes only the schema.
     Schema {
-        /// Lets its writer find it when an anchor did not hold.
+        /// Lets the writer find this entry after a failed anchor check.
         batch: Id16,
         /// The whole schema after this entry.
         schema: Arc<NamespaceSchema>,
     },
-    /// Changes settings of the namespace, all at once.
+    /// Changes namespace settings atomically.
     Configure {
-        /// Lets its writer find it when an anchor did not hold.
+        /// Lets the writer find this entry after a failed anchor check.
         batch: Id16,
         /// New values by name; `None` removes one.
         settings: BTreeMap<String, Option<String>>,
     },
-    /// Holds a state's objects.
+    /// Protects a state's objects from garbage collection.
     Pin {
-        /// Its id.
+        /// The pin's id.
         id: Id16,
-        /// The state held.
+        /// The pinned state.
         at: WalSeq,
-        /// Who holds it.
+        /// The pin's owner.
         owner: String,
     },
-    /// Ends a pin.
+    /// Releases a pin.
     Unpin {
-        /// Its id.
+        /// The pin's id.
         id: Id16,
     },
-    /// Blocks up to and including `floor` may be deleted, and manifests older than the newest in `retained` that are
-    /// not in it.
+    /// Allows deleting blocks up to and including `floor`, and unlisted manifests older than the newest in `retained`.
     Truncate {
-        /// The last block that goes; none where only manifests go.
+        /// The last deletable block; `None` if only manifests are released.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         floor: Option<u64>,
-        /// Manifests that stay.
+        /// Manifests to keep.
         retained: Vec<WalSeq>,
     },
     /// Hides the namespace.
     Drop {
-        /// Lets its writer find it when an anchor did not hold.
+        /// Lets the writer find this entry after a failed anchor check.
         batch: Id16,
     },
     /// Restores a dropped namespace.
     Undrop {
-        /// The record by which its name means it again. Logs of format level 1 have none.
+        /// The name record that points to the namespace again. Absent at format level 1.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         record: Option<u64>,
     },
-    /// Ends a dropped namespace for good.
+    /// Permanently deletes a dropped namespace.
     Reap,
-    /// Raises the format level that readers must know.
+    /// Raises the format level that readers must support.
     SetLevel {
         /// The level.
         level: u32,
     },
-    /// Takes the place of a slot that could not be read, and whose loss was accepted.
+    /// Replaces an unreadable slot whose loss was accepted.
     Lost {
-        /// Body bytes of that slot: blocks close by them.
+        /// Body size of the lost slot, which block rotation depends on.
         bytes: u64,
-        /// The whole schema after that slot, where it may have grown.
+        /// The full schema after the lost slot, if it may have changed.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         schema: Option<Arc<NamespaceSchema>>,
     },
 }
 
 impl Entry {
-    /// The format level that a reader must know.
+    /// The format level that a reader must support.
     pub fn level(&self) -> u16 {
         match self {
             Self::Write(write) if !write.authors.is_empty() => Link::LEVEL,
@@ -231,7 +230,7 @@ impl Entry {
         }
     }
 
-    /// The body bytes by which the block of its slot closes.
+    /// The body size that counts towards block rotation.
     pub(super) fn counted_bytes(&self, header: &SlotHeader) -> u64 {
         match self {
             Self::Lost { bytes, .. } => *bytes,
@@ -239,7 +238,7 @@ impl Entry {
         }
     }
 
-    /// The id by which its writer can find it again, where it has one.
+    /// The batch id that lets the writer find this entry, if any.
     pub fn batch(&self) -> Option<Id16> {
         match self {
             Self::Write(write) => Some(write.batch),

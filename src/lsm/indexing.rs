@@ -1,4 +1,4 @@
-//! Which segments lack an index that the schema wants, and what may be read without one.
+//! Finds segments that lack an index required by the schema, and limits unindexed reads.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -8,11 +8,10 @@ use super::state::State;
 use crate::error::{Error, ErrorKind, Result};
 use crate::types::{Analysis, AttrId, NamespaceSchema, limits};
 
-/// How long a query that was refused for want of an index waits, milliseconds.
+/// Retry delay suggested to a query rejected for a missing index.
 const RETRY_AFTER_MS: u64 = 5_000;
 
-/// The live segments of a state that have values of a filterable attribute, or text that is searched, and no index of it,
-/// ascending by id.
+/// The live segments that have values but no index for a filterable or full-text attribute, ascending by id.
 pub fn lacking(state: &State) -> impl Iterator<Item = &Arc<Segment>> {
     let has_any = state
         .segments
@@ -36,13 +35,13 @@ pub fn is_lacking(state: &State) -> bool {
 }
 
 impl Segment {
-    /// Whether its index has what a search of text by an analysis needs of an attribute.
+    /// Whether the index supports full-text search on `attr` with `analysis`.
     pub fn serves_text(&self, attr: AttrId, analysis: &Analysis) -> bool {
         let texts = self.texts.as_ref();
         texts.is_some_and(|texts| texts.serve(attr, analysis))
     }
 
-    /// Whether it has values of one of these attributes and no index of it.
+    /// Whether the segment has values but no index for any of `attrs`.
     fn lacks(&self, attrs: &BTreeSet<AttrId>) -> bool {
         self.unindexed.iter().any(|attr| attrs.contains(attr))
     }
@@ -54,11 +53,11 @@ fn filterable(schema: &NamespaceSchema) -> BTreeSet<AttrId> {
     filterable.map(|attribute| attribute.id).collect()
 }
 
-/// Permits a read that needs indexes of `needed`, and of the text of `texts`, to look row by row at the segments of
-/// `state` that lack one. Attributes that `schema` does not let filters name are never indexed, and are not counted.
+/// Checks that a read may fall back to scanning the segments that lack a filter index for `needed` or a text index for
+/// `texts`. Attributes that are not filterable in `schema` never get a filter index and are ignored.
 ///
-/// Errors: `Unavailable` with code `index_building` where those segments have more live rows than one read may look
-/// at so; its details tell how many rows of all have the indexes.
+/// Errors: `Unavailable` with code `index_building` if those segments have more live rows than one read may scan; the
+/// details report the indexed and total row counts.
 pub fn permit(
     state: &State,
     schema: &NamespaceSchema,
@@ -121,7 +120,7 @@ mod tests {
     use crate::lsm::{Deletions, Rotation};
     use crate::types::{AttributeType, ScalarType};
 
-    /// Attributes 0 to 2, of which the last cannot be named in filters.
+    /// Attributes 0 to 2; the last is not filterable.
     fn schema() -> NamespaceSchema {
         let mut schema = NamespaceSchema::default();
         let kind = AttributeType::Scalar(ScalarType::Int);
@@ -135,7 +134,7 @@ mod tests {
         attrs.map(AttrId).into()
     }
 
-    /// Segments of so many rows, of which so many are gone, without these indexes.
+    /// Builds a state from (rows, deleted rows, unindexed attributes) per segment.
     fn state(segments: &[(u64, u64, &[u32])]) -> State {
         let made = (1..).zip(segments).map(|(claim, (rows, gone, unindexed))| {
             let one = Segment {
@@ -163,7 +162,7 @@ mod tests {
         let found: Vec<u64> = lacking(&state).map(|segment| segment.id.claim.0).collect();
         assert_eq!(found, [2, 4]);
         assert!(is_lacking(&state));
-        // Of an attribute that was dropped nothing is wanted.
+        // A dropped attribute needs no index.
         let mut dropped = schema();
         dropped.attributes.remove("a");
         dropped.attributes.remove("b");

@@ -1,17 +1,17 @@
-//! Named rules of a state, checked after every apply and every load.
+//! State invariants, checked after every apply and every load.
 
 use super::entry::ClaimKind;
 use super::segment::{Segment, SegmentId};
 use super::state::{Block, Life, State};
 use crate::types::AttrId;
 
-/// One rule: its name and whether it holds.
+/// A named invariant of a state.
 struct Rule {
     name: &'static str,
     holds: fn(&State) -> bool,
 }
 
-/// A rule about a step from one state to the next.
+/// A named invariant of a state transition.
 struct StepRule {
     name: &'static str,
     holds: fn(&State, &State) -> bool,
@@ -169,14 +169,14 @@ const STEP_RULES: &[StepRule] = &[
     },
 ];
 
-/// The sequence after a block's last slot; `None` where it cannot be one.
+/// The sequence after a block's last slot; `None` on overflow.
 fn end_of(block: &Block) -> Option<u64> {
     block.first_seq.0.checked_add(u64::from(block.slots))
 }
 
-/// Checks every rule of a state and, where the one before is given, of the step to it.
+/// Checks all state invariants and, if `before` is given, all transition invariants.
 ///
-/// Errors: the name of the first rule that does not hold.
+/// Errors: the name of the first violated invariant.
 pub fn check(state: &State, before: Option<&State>) -> Result<(), String> {
     if let Some(rule) = RULES.iter().find(|rule| !(rule.holds)(state)) {
         return Err(format!("state {} breaks a rule: {}", state.seq, rule.name));

@@ -1,12 +1,12 @@
-//! Merging segments: what a claim to merge takes, and what its commit changes.
+//! State transitions for merge claims and merge commits.
 //!
-//! A merge leaves out the rows that are gone by the *committed* deletions of its inputs, at generations that its
-//! commit names, and no other. Committed deletions are those of the log up to `flushed_seq`, and a generation moves with
-//! every change of them, so that while all generations stand the live rows of the outputs are those of the inputs: at this state, at every
-//! later one, and for a reader of an older `seq` that is no older than `flushed_seq`. A row that only the tail has killed
-//! stays: whoever looks at a sequence before that death, or pins this state without its tail, still sees it. Where a flush
-//! moves a generation the commit means nothing and its claim stays: the same outputs are committed again with the rows that
-//! died meanwhile in deletions of their own.
+//! A merge drops exactly the rows in its inputs' *committed* deletions, at the generations named in its commit. Committed
+//! deletions cover the log up to `flushed_seq`, and every change increments their generation. So while the generations
+//! are unchanged, outputs and inputs have the same live rows: in this state, in every later one, and for a reader at an
+//! older `seq` no older than `flushed_seq`. A row deleted only in the tail is kept: a reader at a sequence before the
+//! delete, or a pin of this state without its tail, still sees it. If a flush increments a generation, the commit is a
+//! no-op and its claim stays active: the same outputs are committed again, with the newly deleted rows in their own
+//! deletions.
 
 use std::sync::Arc;
 
@@ -17,23 +17,23 @@ use super::segment::{Segment, SegmentId};
 use super::state::{Applied, State};
 use crate::types::WalSeq;
 
-/// A segment that a merge takes.
+/// An input segment of a merge.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct MergeInput {
-    /// Which.
+    /// The segment's id.
     pub segment: SegmentId,
-    /// The generation of its deletions that the outputs know.
+    /// The deletion generation that the outputs reflect.
     pub generation: u32,
 }
 
 impl State {
-    /// Whether an active claim to merge takes a segment.
+    /// Whether the segment is an input of an active merge claim.
     pub fn is_merging(&self, id: SegmentId) -> bool {
         self.merging.values().flatten().any(|taken| *taken == id)
     }
 
-    /// A segment is in one merge at most: a second claim for it authorises nothing.
+    /// A segment is in at most one merge: a second claim on it is a no-op.
     pub(super) fn apply_claim(
         &mut self,
         seq: WalSeq,
@@ -61,8 +61,8 @@ impl State {
         Applied::Effective
     }
 
-    /// Inputs leave and outputs come, where nothing has changed that the outputs do not know. Else the claim stays
-    /// active, so that deletions may be brought up to date and the same outputs be committed again.
+    /// Replaces the inputs with the outputs, provided that the inputs are unchanged. Otherwise the claim stays active, so
+    /// that the same outputs can be committed again with updated deletions.
     pub(super) fn apply_compact(
         &mut self,
         claim: WalSeq,
@@ -147,7 +147,7 @@ mod tests {
         }
     }
 
-    /// Segments 2/0 (which lost a row), 2/1 and 3/0 of ten rows each; 6 claims to merge the first two.
+    /// Segments 2/0 (one row deleted), 2/1 and 3/0 with ten rows each; claim 6 merges the first two.
     fn merging() -> State {
         let mut state = State::initial(Rotation::default());
         let init = Entry::Init {

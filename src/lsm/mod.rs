@@ -1,8 +1,8 @@
-//! What exists and what is visible: the commit protocol's rules as pure functions.
+//! The commit protocol and its visibility rules, as pure functions.
 //!
-//! Owns: entries, the state they make, the steps of an append, of catching up and of a probe, the tail of rows.
-//! Must not know: IO, clocks, how bytes look. The server, the simulator and the model run this same
-//! code. Read `state.rs` first, then `append.rs`.
+//! Owns: log entries, the state they produce, the append, advance and probe state machines, the tail.
+//! Must not know: IO, clocks, byte formats. The server, the simulator and the model run this same code. Read `state.rs`
+//! first, then `append.rs`.
 
 pub mod advance;
 pub mod append;

@@ -1,9 +1,9 @@
-//! Names and logs: what the newest record of a name and the log that it names mean together.
+//! Reconciles the newest record of a name with the log it points to.
 //!
-//! A deletion ends the log, then writes the record that frees the name. An undelete writes the record that takes the name,
-//! then revives the log. So a log that lives is one that its name means, however long ago the name was read; and wherever
-//! a server died or stands still between the two steps, the numbers of the records tell which step is missing, and
-//! everybody may take it.
+//! A deletion marks the log dropped, then writes the record that frees the name. An undelete writes the record that takes
+//! the name, then revives the log. A live log is therefore always the one its name points to, however long ago the name
+//! was read. If a server crashes or stalls between the two steps, the record numbers identify the missing step, and any
+//! server may complete it.
 
 use super::State;
 use super::state::Life;
@@ -11,16 +11,16 @@ use super::state::Life;
 /// The step that a name and its log still need before they agree.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Step {
-    /// None: the namespace serves.
+    /// No step: the namespace is live.
     Serve,
-    /// The log has ended: this record of the name is to say so.
+    /// The log is dropped: write this name record to free the name.
     FreeName(u64),
-    /// The name was given back to the namespace by this record: its log is to live again.
+    /// This record restored the name: revive the log.
     Revive(u64),
 }
 
-/// Decides by the newest record of a name, which means a namespace, and a state of its log that was read after it.
-/// `restores`: the record is one of an undelete.
+/// Chooses the step from a name's newest record, which points to a namespace, and a state of that log read afterwards.
+/// `restores`: the record was written by an undelete.
 pub fn next_step(record: u64, restores: bool, state: &State) -> Step {
     match state.life {
         Life::Live => Step::Serve,

@@ -1,9 +1,9 @@
-//! Which segments are merged next, and how much there is to merge.
+//! The merge policy: picks the next merge and estimates compaction debt.
 //!
-//! Segments of about one size are merged when there are enough of them, so that a row is written again each time its
-//! segment has grown by about `fan_in`. Beyond `max_segments`, those are merged that cost the least for each segment that
-//! goes. A segment that has grown to half of what a segment should hold is left alone, until enough of its rows are gone.
-//! The few that stay cost each query something: they are merged once a state was read so often that it pays.
+//! Similarly sized segments are merged once there are enough of them, so a row is rewritten each time its segment grows
+//! by about `fan_in`. Above `max_segments`, the merge with the lowest cost per eliminated segment is chosen. A whole
+//! segment (at least half the target size) is left alone until enough of its rows are deleted. The remaining small
+//! segments add overhead to every query, and are merged once a state has been read often enough to amortise it.
 
 use std::collections::BTreeSet;
 
@@ -11,32 +11,32 @@ use super::segment::{Segment, SegmentId};
 use super::state::State;
 use crate::types::limits;
 
-/// Fewest segments that are merged because there are too many: two at a time write the same rows over and over.
+/// Minimum inputs of a merge triggered by segment count: pairwise merges would keep rewriting the same rows.
 const CROWD_MIN: usize = 3;
-/// What a segment of level 0 holds at most, bytes.
+/// Maximum size of a level 0 segment.
 const LEVEL_BYTES: u64 = 64 << 10;
-/// How many bytes are merged in a tenth of the time that one segment more costs a query: some 60 microseconds, and a merge
-/// makes 35 MB a second. Queries wait, and merges do not.
+/// Merge bytes justified by one read of an extra segment. That read costs about 60 microseconds and merges run at 35
+/// MB/s; query time is weighted tenfold, because merges run in the background.
 const BYTES_A_READ: u64 = 20 << 10;
-/// Fewest reads of one state before it is merged for them.
+/// Minimum reads of one state before they trigger a merge.
 const READS_MIN: u64 = 1_000;
-/// The largest number of bytes that costs are compared by.
+/// Cap on byte counts in cost comparisons.
 const COST_MAX: u64 = 1 << 52;
 
-/// When segments are merged.
+/// Thresholds that trigger merges.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Policy {
-    /// Segments of about one size that are merged, and the most that one merge takes; 2 to 64.
+    /// Number of similarly sized segments that triggers a merge, and the maximum inputs per merge; 2 to 64.
     pub fan_in: usize,
-    /// Segments that have not grown to half of a whole one, beyond which some are merged whatever their sizes.
+    /// Number of small segments (under half the target size) above which some are merged regardless of size.
     pub max_segments: usize,
-    /// Logical bytes of a whole segment.
+    /// Target segment size, in logical bytes.
     pub target_bytes: u64,
-    /// Rows of a whole segment.
+    /// Target segment size, in rows.
     pub target_rows: u64,
-    /// Share of a segment's rows that are gone from which it is written anew, percent.
+    /// Percentage of deleted rows at which a segment is rewritten.
     pub dead_percent: u64,
-    /// Fewest rows gone for that; segments without any live row go at once.
+    /// Minimum deleted rows for such a rewrite; segments without live rows are removed immediately.
     pub dead_rows: u64,
 }
 
@@ -53,23 +53,23 @@ impl Default for Policy {
     }
 }
 
-/// Why segments are merged.
+/// The trigger of a merge.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Reason {
-    /// Rows of them are gone.
+    /// Too many deleted rows.
     DeadRows,
-    /// They are of about one size.
+    /// Enough similarly sized segments.
     Sizes,
-    /// There are too many.
+    /// Too many small segments.
     Crowded,
-    /// They are read again and again.
+    /// Frequent reads.
     Reads,
-    /// Somebody asked for it.
+    /// An explicit request.
     Asked,
 }
 
 impl Reason {
-    /// Its name for people and clients.
+    /// The stable name used in logs and API responses.
     pub fn name(self) -> &'static str {
         match self {
             Self::DeadRows => "deleted_rows",
@@ -81,19 +81,19 @@ impl Reason {
     }
 }
 
-/// Segments to merge with each other.
+/// A planned merge.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Job {
-    /// Which, ascending.
+    /// The input segments, ascending.
     pub inputs: Vec<SegmentId>,
-    /// Why.
+    /// The trigger.
     pub reason: Reason,
 }
 
-/// What matters about a segment.
+/// The segment properties that the policy uses.
 #[derive(Debug, Clone, Copy)]
 struct Shape {
-    /// `None` for one that is only foreseen.
+    /// `None` for a simulated merge output.
     id: Option<SegmentId>,
     rows: u64,
     live_rows: u64,
@@ -114,7 +114,7 @@ impl Shape {
         self.rows.saturating_sub(self.live_rows)
     }
 
-    /// Its live rows, in bytes of a whole segment: by their bytes or by their number, whichever is more.
+    /// Normalised live size: the larger of the live bytes and the live row count scaled to `target_bytes`.
     fn size(&self, policy: &Policy) -> u64 {
         self.live_bytes.max(scaled(
             self.live_rows,
@@ -125,13 +125,13 @@ impl Shape {
 }
 
 impl Segment {
-    /// About the logical bytes of its live rows: the dead ones weigh as much as the others.
+    /// Estimated logical bytes of the live rows, assuming that deleted rows are of average size.
     pub fn live_bytes(&self) -> u64 {
         scaled(self.live_rows(), self.logical_bytes, self.rows.max(1))
     }
 }
 
-/// `n` of `of` parts of `whole`.
+/// Computes `whole * n / of` without overflow.
 fn scaled(n: u64, whole: u64, of: u64) -> u64 {
     let scaled = u128::from(n) * u128::from(whole) / u128::from(of);
     u64::try_from(scaled).unwrap_or(u64::MAX)
@@ -148,7 +148,7 @@ impl Policy {
             && u128::from(dead) * 100 >= u128::from(shape.rows) * u128::from(self.dead_percent)
     }
 
-    /// What all rows of a segment weigh, in bytes of a whole one.
+    /// Normalised size of a segment in bytes, including deleted rows.
     pub fn weight(&self, segment: &Segment) -> u64 {
         let all = Shape {
             id: None,
@@ -159,7 +159,7 @@ impl Policy {
         all.size(self)
     }
 
-    /// The level of a segment: 0 up to 64 KiB of live rows, one more each time that it is `fan_in` times as large.
+    /// The level of a segment: 0 up to 64 KiB of live rows, plus one for each factor of `fan_in`.
     pub fn level(&self, segment: &Segment) -> u32 {
         let mut size = Shape::of(segment).size(self);
         let mut level = 0;
@@ -170,7 +170,7 @@ impl Policy {
         level
     }
 
-    /// How many segments rows of this size are to be in.
+    /// Number of output segments for this much data.
     pub fn parts(&self, live_rows: u64, live_bytes: u64) -> u64 {
         let shape = Shape {
             id: None,
@@ -182,15 +182,14 @@ impl Policy {
     }
 }
 
-/// The merge that a state needs most; `None` where it needs none. Segments that active claims take, and those of
-/// `skipped`, are left out.
+/// Picks the most urgent merge, if any. Ignores segments that are already claimed or in `skipped`.
 pub fn pick(state: &State, policy: &Policy, skipped: &BTreeSet<SegmentId>) -> Option<Job> {
     let free = free(state, skipped);
     let (chosen, reason) = choose(&free, policy)?;
     job(&free, &chosen, reason)
 }
 
-/// A merge that brings a state nearer to as few segments as its rows take, none of which lost any; `None` where it is there.
+/// Picks the next merge of a full compaction (fewest segments, no deleted rows); `None` once that is complete.
 pub fn pick_all(state: &State, policy: &Policy, skipped: &BTreeSet<SegmentId>) -> Option<Job> {
     let free = free(state, skipped);
     let mut worth: Vec<usize> = (0..free.len())
@@ -205,7 +204,7 @@ pub fn pick_all(state: &State, policy: &Policy, skipped: &BTreeSet<SegmentId>) -
     }
 }
 
-/// A merge of segments that are no whole ones, whatever their sizes, with the smallest; `None` where there are no two.
+/// Picks the smallest of the small segments, however much their sizes differ; `None` if there are fewer than two.
 pub fn pick_small(state: &State, policy: &Policy, skipped: &BTreeSet<SegmentId>) -> Option<Job> {
     let free = free(state, skipped);
     let mut small: Vec<usize> = (0..free.len())
@@ -219,8 +218,8 @@ pub fn pick_small(state: &State, policy: &Policy, skipped: &BTreeSet<SegmentId>)
     }
 }
 
-/// How often a state is to be read until [`pick_small`] pays: until then reads have cost as much as it will, so that both
-/// together are at most twice what the better of the two would have been. `None` where there is nothing to merge.
+/// Number of reads at which their overhead equals the cost of [`pick_small`]. Merging at that point costs at most twice
+/// the optimum (ski rental). `None` if there is nothing to merge.
 pub fn reads_that_pay(state: &State, policy: &Policy) -> Option<u64> {
     let segments = state.segments.iter().map(|segment| Shape::of(segment));
     let small: Vec<Shape> = segments.filter(|shape| !policy.is_whole(shape)).collect();
@@ -230,20 +229,20 @@ pub fn reads_that_pay(state: &State, policy: &Policy) -> Option<u64> {
     Some((bytes / BYTES_A_READ / saved).max(READS_MIN))
 }
 
-/// Segments that have not grown to half of a whole one.
+/// Number of segments under half the target size.
 pub fn n_small(state: &State, policy: &Policy) -> usize {
     let segments = state.segments.iter();
     let small = segments.filter(|segment| !policy.is_whole(&Shape::of(segment)));
     small.count()
 }
 
-/// Whether there would be something to merge if nobody had claimed anything.
+/// Whether a merge is due, ignoring active claims.
 pub fn is_due(state: &State, policy: &Policy) -> bool {
     let all: Vec<Shape> = state.segments.iter().map(|one| Shape::of(one)).collect();
     choose(&all, policy).is_some()
 }
 
-/// The logical bytes that are to be written again until a state needs no merge, if nothing else comes.
+/// Compaction debt: the logical bytes to rewrite until no merge is due, assuming no further writes.
 pub fn debt(state: &State, policy: &Policy) -> u64 {
     let mut shapes: Vec<Shape> = state.segments.iter().map(|one| Shape::of(one)).collect();
     let mut debt = 0_u64;
@@ -291,7 +290,7 @@ fn job(shapes: &[Shape], chosen: &[usize], reason: Reason) -> Option<Job> {
     Some(Job { inputs, reason })
 }
 
-/// Which of these are merged next.
+/// Chooses the inputs of the next merge, as indexes into `shapes`.
 fn choose(shapes: &[Shape], policy: &Policy) -> Option<(Vec<usize>, Reason)> {
     let all = 0..shapes.len();
     let gone: Vec<usize> = all
@@ -315,7 +314,7 @@ fn choose(shapes: &[Shape], policy: &Policy) -> Option<(Vec<usize>, Reason)> {
     Some((small.get(window)?.to_vec(), reason))
 }
 
-/// The smallest segments of about one size, if there are enough; `sizes` ascend.
+/// Finds the smallest `fan_in` segments of similar size; `sizes` must be ascending.
 fn alike(sizes: &[u64], policy: &Policy) -> Option<std::ops::Range<usize>> {
     let fan_in = policy.fan_in.max(2);
     let mut windows = sizes.windows(fan_in);
@@ -326,10 +325,10 @@ fn alike(sizes: &[u64], policy: &Policy) -> Option<std::ops::Range<usize>> {
     Some(from..from + fan_in)
 }
 
-/// Of segments that are too many, those that cost the least for what their merge is worth; `sizes` ascend.
+/// Finds the merge with the best cost-benefit ratio if there are too many segments; `sizes` must be ascending.
 ///
-/// A merge of k segments is worth (k - 1)^1.5: by k - 1 alone, the same small ones would be written again with each that
-/// comes.
+/// The benefit of merging k segments is (k - 1)^1.5: with plain k - 1, the same small segments would be rewritten for
+/// every new one.
 fn cheapest(sizes: &[u64], policy: &Policy) -> Option<std::ops::Range<usize>> {
     if sizes.len() <= policy.max_segments.max(1) {
         return None;
@@ -366,7 +365,7 @@ mod tests {
     use crate::lsm::{Deletions, Rotation};
     use crate::types::WalSeq;
 
-    /// Segments of claims 1.. of so many rows, so many of which are gone, 100 bytes a row.
+    /// Builds a state from (rows, deleted rows) per segment, with claims 1.. and 100 bytes per row.
     fn state(segments: &[(u64, u64)]) -> State {
         let made = (1..).zip(segments).map(|(claim, (rows, gone))| {
             Arc::new(Segment {
@@ -385,7 +384,7 @@ mod tests {
         }
     }
 
-    /// A whole segment has 10,000 rows.
+    /// The target size equals 10,000 rows.
     const POLICY: Policy = Policy {
         fan_in: 8,
         max_segments: 16,
@@ -408,7 +407,7 @@ mod tests {
         let eight = [[(10, 0); 7].as_slice(), &[(4_000, 0), (80, 0)]].concat();
         let found = picked(&state(&eight));
         assert_eq!(found, Some((vec![1, 2, 3, 4, 5, 6, 7, 9], Reason::Sizes)));
-        // Whole ones stay.
+        // Whole segments are left alone.
         let whole = [(5_000, 0); 40];
         assert_eq!(picked(&state(&whole)), None);
         assert_eq!(debt(&state(&whole), &POLICY), 0);
@@ -427,7 +426,7 @@ mod tests {
         let job = pick_small(&three, &POLICY, &none).expect("three are small");
         let ids: Vec<u64> = job.inputs.iter().map(|id| id.claim.0).collect();
         assert_eq!((ids, job.reason), (vec![1, 3, 4], Reason::Reads));
-        // 400 MB in two: each read of one more is worth 20 KiB.
+        // 400 MB in two segments: each read of the extra one justifies 20 KiB.
         let large = Policy {
             target_bytes: 1 << 30,
             target_rows: 1 << 30,
@@ -512,8 +511,8 @@ mod tests {
         assert_eq!(asked(&state(&[(9_000, 0), (9_000, 0)])), None);
     }
 
-    /// Flushes so many segments, merging as soon as that is due; gives how often each byte was written, and the most
-    /// segments that were not whole once settled.
+    /// Simulates flushes, merging whenever due; returns the write amplification and the peak number of small segments
+    /// left after merging.
     fn grown(flushes: u64, rows_of: &mut dyn FnMut() -> u64) -> (f64, usize) {
         let policy = Policy {
             target_bytes: 1 << 40,

@@ -1,6 +1,6 @@
-//! Where a tail has the documents of ids: rows by their number, and entries that deleted.
+//! The tail's id index: maps each id to its row ordinal, or to the entry that deleted it.
 //!
-//! The ids of rows lie in the rows alone: the table keeps a hash of each and compares the rows that it finds.
+//! Ids of live rows are stored only in the rows: the table keeps their hashes and verifies candidates against the rows.
 
 use foldhash::fast::RandomState;
 use hashbrown::HashTable;
@@ -10,29 +10,29 @@ use std::hash::BuildHasher;
 use super::weight;
 use crate::types::{DocId, IdRef, WalSeq};
 
-/// Where the tail has an id.
+/// The location of an id in the tail.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Place {
-    /// Its row, by its number in the tail.
+    /// A live row, by ordinal.
     Row(u64),
     /// Deleted by this entry.
     Gone(WalSeq),
 }
 
-/// One row: the hash of its id, and its number.
+/// A row's id hash and ordinal.
 type Known = (u64, u64);
 
 #[derive(Debug, Default)]
 pub(super) struct Places {
     rows: HashTable<Known>,
     gone: HashTable<(DocId, WalSeq)>,
-    /// What the ids of those hold beside the table.
+    /// Heap bytes of the ids in `gone`.
     gone_id_bytes: u64,
     hasher: RandomState,
 }
 
 impl Places {
-    /// Finds an id; `has` says whether the row of a number has it.
+    /// Looks up an id; `has` checks whether the row at an ordinal has that id.
     pub(super) fn find(&self, id: IdRef<'_>, has: impl Fn(u64) -> bool) -> Option<Place> {
         let hash = self.hasher.hash_one(id);
         let is_it = |known: &Known| known.0 == hash && has(known.1);
@@ -43,7 +43,7 @@ impl Places {
         gone.map(|(_, seq)| Place::Gone(*seq))
     }
 
-    /// Notes the row that an id has now; gives the one that it had. `has` says whether the row of a number has the id.
+    /// Maps an id to `row` and returns its previous row. `has` is as in `find`.
     pub(super) fn put_row(
         &mut self,
         id: IdRef<'_>,
@@ -64,7 +64,7 @@ impl Places {
         }
     }
 
-    /// Notes that an entry deleted an id; gives the row that it had. `has` says whether the row of a number has the id.
+    /// Records a tombstone and returns the id's previous row. `has` is as in `find`.
     pub(super) fn put_gone(
         &mut self,
         id: IdRef<'_>,
@@ -89,7 +89,7 @@ impl Places {
         before
     }
 
-    /// Lets go of all rows, and of what entries up to `up_to` deleted.
+    /// Removes all rows, and the tombstones up to `up_to`.
     pub(super) fn forget(&mut self, up_to: WalSeq) {
         let old = std::mem::take(self);
         for (id, seq) in old.gone.into_iter().filter(|(_, seq)| *seq > up_to) {
@@ -97,7 +97,7 @@ impl Places {
         }
     }
 
-    /// Memory held, bytes.
+    /// Memory usage in bytes.
     pub(super) fn memory_bytes(&self) -> u64 {
         let rows = weight::table::<u64, u64>(self.rows.capacity());
         rows + weight::table::<DocId, WalSeq>(self.gone.capacity()) + self.gone_id_bytes

@@ -1,36 +1,36 @@
-//! The strong read's question: is the state that a view shows still the newest one?
+//! The freshness check of a strong read: is a view's state still the newest?
 //!
-//! Read slot n+1; if it is missing, *then* the anchor: in parallel would not be exact. Where the store's own
-//! clock proves that nothing can have been deleted yet, the missing slot alone answers.
+//! Read slot n+1; if it is missing, *then* check the anchor: parallel reads would race. If the store's own clock proves
+//! that nothing can have been deleted yet, the missing slot alone is sufficient.
 
 use super::state::{Anchor, State};
 use crate::types::SlotName;
 
-/// What to do next.
+/// The next action for the driver.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum ProbeStep {
-    /// Find out whether this slot is there.
+    /// Check whether this slot exists.
     ReadSlot {
-        /// Which.
+        /// The slot to check.
         slot: SlotName,
     },
     /// Check this anchor, with a read that starts now.
     CheckAnchor(Anchor),
     /// Done: the state was the newest when the slot was missing.
     Current,
-    /// Done: something is new, or the log was truncated under this node. Catch up.
+    /// Done: the log has new slots or was truncated past this state. Catch up.
     Behind,
 }
 
-/// What a store answered.
+/// The store's response to the previous step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum ProbeEvent {
-    /// The slot is there.
+    /// The slot exists.
     Found,
-    /// The slot is not there. `fresh`: the store's own clock proves that no slot after *this* state can have
+    /// The slot does not exist. `fresh`: the store's own clock proves that no slot after *this* state can have
     /// been deleted yet, so that a missing slot was never written.
     Missing {
-        /// See above.
+        /// Whether the anchor check may be skipped.
         fresh: bool,
     },
     /// The anchor holds.
@@ -39,7 +39,7 @@ pub enum ProbeEvent {
     AnchorBroken,
 }
 
-/// What a probe needs to know of a state. `Copy`: a view keeps it beside its rows.
+/// The part of a state that a probe needs. `Copy`, so that a view can store it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Probe {
     next_slot: SlotName,
@@ -47,7 +47,7 @@ pub struct Probe {
 }
 
 impl Probe {
-    /// The probe of a state.
+    /// Creates the probe for a state.
     pub fn of(state: &State) -> Self {
         Self {
             next_slot: state.next_slot(),
@@ -55,14 +55,14 @@ impl Probe {
         }
     }
 
-    /// The first step: to look for the slot after the state.
+    /// Returns the first step: checking for the next slot.
     pub fn begin(self) -> ProbeStep {
         ProbeStep::ReadSlot {
             slot: self.next_slot,
         }
     }
 
-    /// Takes an answer and says what is next.
+    /// Handles a response and returns the next step.
     pub fn step(self, event: ProbeEvent) -> ProbeStep {
         match event {
             ProbeEvent::Missing { fresh: true } | ProbeEvent::AnchorHolds => ProbeStep::Current,

@@ -1,4 +1,4 @@
-//! Live segments as the state knows them: where their files are, and which of their rows are gone.
+//! Metadata of live segments: their files and deleted rows.
 
 use std::fmt;
 
@@ -6,13 +6,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::types::{AttrId, FooterRef, ObjectRef, Stats, TextIndexes, WalSeq};
 
-/// Which segment: the claim that authorised its upload, and its number under it. Never reused.
+/// A segment's id: the claim that authorised its upload and an index within that claim. Never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SegmentId {
     /// The claim.
     pub claim: WalSeq,
-    /// From 0.
+    /// Index within the claim, from 0.
     pub n: u32,
 }
 
@@ -22,43 +22,42 @@ impl fmt::Display for SegmentId {
     }
 }
 
-/// One segment.
+/// Metadata of one segment.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Segment {
-    /// Its id.
+    /// The segment's id.
     pub id: SegmentId,
     /// The documents.
     pub parquet: ObjectRef,
-    /// What is derived from them.
+    /// The index file derived from the documents.
     pub index: ObjectRef,
-    /// Where the footer of `index` lies.
+    /// Location of the footer in `index`.
     pub footer: FooterRef,
     /// Rows, deleted ones included; at least one.
     pub rows: u64,
     /// Logical bytes of all rows.
     pub logical_bytes: u64,
-    /// What the rows hold at a glance.
+    /// Statistics for pruning.
     pub stats: Stats,
-    /// Attributes with values here that `index` has no index of although their type can have one, ascending: they
-    /// were not filterable when it was made.
+    /// Indexable attributes that have values but no index, because they were not filterable when `index` was built. Ascending.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unindexed: Vec<AttrId>,
-    /// Text indexes of `index`; `None` where it was made before there were any.
+    /// Text indexes in `index`; `None` if the file predates text indexes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub texts: Option<TextIndexes>,
-    /// Rows that are gone.
+    /// Deleted rows.
     #[serde(default, skip_serializing_if = "Deletions::is_none")]
     pub deletions: Deletions,
 }
 
 impl Segment {
-    /// Rows that the committed deletions leave.
+    /// Number of rows left after the committed deletions.
     pub fn live_rows(&self) -> u64 {
         self.rows.saturating_sub(self.deletions.rows)
     }
 
-    /// Its files, and the object with its deletions where there is one.
+    /// The segment's files, including its deletion bitmap if stored separately.
     pub fn objects(&self) -> impl Iterator<Item = &ObjectRef> {
         let deletions = match &self.deletions.bitmap {
             BitmapPlace::Stored(object) => Some(object),
@@ -68,15 +67,15 @@ impl Segment {
     }
 }
 
-/// The committed deletions of one segment: of documents deleted or superseded up to `flushed_seq`.
+/// The committed deletions of one segment: documents deleted or superseded up to `flushed_seq`.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Deletions {
-    /// Rises with each change.
+    /// Incremented on each change.
     pub generation: u32,
-    /// How many rows.
+    /// Number of deleted rows.
     pub rows: u64,
-    /// Which.
+    /// The deleted row numbers.
     pub bitmap: BitmapPlace,
 }
 
@@ -86,7 +85,7 @@ impl Deletions {
     }
 }
 
-/// Where a bitmap of row numbers is: a serialised roaring bitmap.
+/// The location of a serialised roaring bitmap of row numbers.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 #[serde(
     tag = "place",
@@ -95,47 +94,47 @@ impl Deletions {
     deny_unknown_fields
 )]
 pub enum BitmapPlace {
-    /// There is none: no row.
+    /// No bitmap: the set is empty.
     #[default]
     Empty,
-    /// Here, in base64.
+    /// Inline, in base64.
     Inline(String),
     /// In an object of its own.
     Stored(ObjectRef),
 }
 
-/// What a flush changes about a segment that lives already.
+/// A flush's update to the deletions of an existing segment.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct DeletionUpdate {
-    /// Which segment.
+    /// The segment's id.
     pub segment: SegmentId,
     /// The generation this builds on.
     pub base: u32,
-    /// How many rows are gone afterwards.
+    /// Total number of deleted rows after the update.
     pub rows: u64,
-    /// Which rows are gone afterwards, all of them.
+    /// The complete deletion bitmap after the update.
     pub bitmap: BitmapPlace,
 }
 
-/// A new index file of a segment that lives already: its rows and their order stay.
+/// A new index file for an existing segment; the rows and their order are unchanged.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct IndexUpdate {
-    /// Which segment.
+    /// The segment's id.
     pub segment: SegmentId,
     /// The key of the index file that this one replaces.
     pub base: String,
     /// The new index file.
     pub index: ObjectRef,
-    /// Where its footer lies.
+    /// Location of the footer in `index`.
     pub footer: FooterRef,
-    /// What the rows hold at a glance, attributes that are filterable now included.
+    /// Statistics, including newly filterable attributes.
     pub stats: Stats,
-    /// Attributes that it has no index of, as in `Segment`.
+    /// Attributes without an index, as in `Segment`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unindexed: Vec<AttrId>,
-    /// Text indexes of `index`; `None` where it was made before there were any.
+    /// Text indexes in `index`; `None` if the file predates text indexes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub texts: Option<TextIndexes>,
 }

@@ -1,5 +1,5 @@
-//! Settings as the log and manifests keep them: names and text values. What is not set has no entry, and names
-//! that are not known here are kept as they are.
+//! Settings as stored in the log and manifests: string key-value pairs. Unset settings have no entry, and unknown keys
+//! are preserved.
 
 use std::collections::BTreeMap;
 use std::str::FromStr;
@@ -12,10 +12,10 @@ const MERGE: &str = "compaction.enabled";
 const MAX_SEGMENTS: &str = "compaction.max_segments";
 const DEAD_ROWS: &str = "compaction.dead_rows";
 const DEAD_PERCENT: &str = "compaction.dead_percent";
-/// The value of what is switched on.
+/// The value of an enabled flag.
 const ON: &str = "true";
 
-/// Reads settings from what a state keeps.
+/// Parses the settings stored in a state.
 pub fn of_config(config: &BTreeMap<String, String>) -> Settings {
     let is_on = |name: &str| config.get(name).is_some_and(|value| value == ON);
     Settings {
@@ -34,7 +34,7 @@ fn parsed<T: FromStr>(config: &BTreeMap<String, String>, name: &str) -> Option<T
     config.get(name).and_then(|value| value.parse().ok())
 }
 
-/// What a change sets; `None` removes.
+/// Encodes a change as key-value pairs; `None` removes a key.
 pub fn to_config(change: SettingsChange) -> BTreeMap<String, Option<String>> {
     let mut settings = BTreeMap::new();
     if let Some(read_only) = change.read_only {

@@ -1,4 +1,4 @@
-//! State n: what slots 1..n mean. `apply` is the whole protocol's rules and nothing else.
+//! State n: the result of applying slots 1..n. `apply` holds all the protocol's rules and nothing else.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -16,10 +16,10 @@ use crate::types::{
     NamespaceSchema, Nonce, ObjectRef, SlotHash, SlotName, Timestamp, WalSeq, limits,
 };
 
-/// When a block is full.
+/// Limits at which a log block is closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Rotation {
-    /// Slots of a block.
+    /// Maximum slots per block.
     pub slots_max: u32,
     /// Body bytes after which a block is closed.
     pub bytes_max: u64,
@@ -34,58 +34,58 @@ impl Default for Rotation {
     }
 }
 
-/// A block of the log, from that of the first unflushed slot to the present one.
+/// A log block, tracked from the block of the first unflushed slot onwards.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Block {
-    /// Its number.
+    /// The block number.
     pub number: u64,
     /// The sequence of its head.
     pub first_seq: WalSeq,
     /// The nonce of its head.
     pub head_nonce: Nonce,
-    /// Its slots so far.
+    /// Slots written so far.
     pub slots: u32,
-    /// Its body bytes so far.
+    /// Body bytes written so far.
     pub bytes: u64,
 }
 
-/// A hold on a state.
+/// A pin, which protects a state from garbage collection.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct PinState {
-    /// The state held.
+    /// The pinned state.
     pub at: WalSeq,
-    /// Who holds it.
+    /// The pin's owner.
     pub owner: String,
 }
 
-/// Where a namespace is in its life.
+/// The lifecycle stage of a namespace.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Life {
-    /// Serves.
+    /// Serving requests.
     #[default]
     Live,
-    /// Hidden; may come back.
+    /// Hidden, but restorable.
     Dropped,
-    /// Gone for good.
+    /// Permanently deleted.
     Reaped,
 }
 
-/// What the slots up to `seq` mean.
+/// The result of applying the slots up to `seq`.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct State {
     /// The last slot applied; 0 before the first.
     pub seq: WalSeq,
-    /// The format level its readers must know.
+    /// The format level that readers must support.
     pub level: u32,
-    /// When blocks close.
+    /// Block rotation limits.
     pub rotation: Rotation,
-    /// When it was created, by its creator's clock.
+    /// Creation time, by the creating node's clock.
     pub created_at: Timestamp,
-    /// The newest entry's writer's clock: for people.
+    /// Time of the newest entry, by its writer's clock; informational.
     pub written_at: Timestamp,
-    /// Where it is in its life.
+    /// The lifecycle stage.
     pub life: Life,
     /// The schema.
     pub schema: Arc<NamespaceSchema>,
@@ -100,46 +100,46 @@ pub struct State {
     pub blocks: Vec<Block>,
     /// Active claims by sequence.
     pub claims: BTreeMap<WalSeq, ClaimKind>,
-    /// The segments that active claims to merge take, each of them in one.
+    /// Input segments of each active merge claim; the sets are disjoint.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub merging: BTreeMap<WalSeq, Vec<SegmentId>>,
     /// Pins by id.
     pub pins: BTreeMap<Id16, PinState>,
-    /// Manifests that stay, besides the newest two.
+    /// Manifests retained in addition to the newest two.
     pub retained: BTreeSet<WalSeq>,
-    /// Blocks below this number may be gone. Only rises.
+    /// Blocks below this number may have been deleted. Never decreases.
     pub floor: u64,
-    /// Ids of the batches of the newest entries that have one, oldest first.
+    /// The most recent batch ids, oldest first.
     pub batches: VecDeque<(WalSeq, Id16)>,
     /// Every entry from here on that has a batch id is in `batches`.
     pub batches_from: WalSeq,
-    /// Requests whose clients may repeat them, oldest first.
+    /// Recent requests with an idempotency key, oldest first.
     pub keyed: VecDeque<(WalSeq, KeyedRequest)>,
-    /// The record of its name that restored it last, if one did.
+    /// The name record of the most recent undelete, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restored: Option<u64>,
-    /// The hash of slot `seq`, where that is part of a hash chain.
+    /// The hash of slot `seq`, if it is part of a hash chain.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub slot_hash: Option<SlotHash>,
 }
 
-/// What applying an entry did.
+/// The outcome of applying an entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Applied {
     /// The entry took effect.
     Effective,
-    /// The entry is in the log, and means nothing: a late or lost commit.
+    /// The entry is in the log but had no effect: the commit was late or lost a race.
     NoOp(&'static str),
 }
 
-/// What proves that no slot after a state has been deleted.
+/// The condition that proves that no slot after a state has been deleted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Anchor {
     /// This block head must still carry this nonce.
     Head {
         /// The head.
         slot: SlotName,
-        /// Its nonce when it was applied.
+        /// The head's nonce when it was applied.
         nonce: Nonce,
     },
     /// No slot is known: there must be no manifest, since a truncated log always has one.
@@ -174,7 +174,7 @@ impl State {
         }
     }
 
-    /// The place of slot `seq + 1`: every node derives the same one.
+    /// The location of slot `seq + 1`: every node derives the same one.
     pub fn next_slot(&self) -> SlotName {
         match self.blocks.last() {
             None => SlotName { block: 0, idx: 0 },
@@ -193,8 +193,8 @@ impl State {
         block.slots >= self.rotation.slots_max || block.bytes >= self.rotation.bytes_max
     }
 
-    /// What must still hold, checked after a create or after the reads, for slots after this state to
-    /// be genuine: the head of the block of *this* state, never of the next slot's.
+    /// The anchor that validates slots after this state, checked after creating or reading them: the head of *this*
+    /// state's block, never that of the next slot's block.
     pub fn anchor(&self) -> Anchor {
         self.blocks
             .last()
@@ -208,7 +208,7 @@ impl State {
             .map_or(Anchor::NoManifest, anchor_of_block)
     }
 
-    /// Where slot `seq` lies, for slots that the block table covers.
+    /// The location of slot `seq`, if the block table covers it.
     pub fn slot_of(&self, seq: WalSeq) -> Option<SlotName> {
         let block = self
             .blocks
@@ -222,17 +222,17 @@ impl State {
         })
     }
 
-    /// All objects that it refers to.
+    /// All objects that the state references.
     pub fn objects(&self) -> impl Iterator<Item = &ObjectRef> {
         self.segments.iter().flat_map(|segment| segment.objects())
     }
 
-    /// Its settings.
+    /// The namespace settings.
     pub fn settings(&self) -> Settings {
         settings::of_config(&self.config)
     }
 
-    /// Whether a batch is known to be committed, known not to be at or after `from`, or beyond memory.
+    /// Looks up whether a batch was committed; `from` is the earliest sequence it could have.
     pub fn find_batch(&self, id: Id16, from: WalSeq) -> BatchFate {
         if let Some((seq, _)) = self.batches.iter().rev().find(|(_, batch)| *batch == id) {
             BatchFate::Committed(*seq)
@@ -245,7 +245,7 @@ impl State {
 
     /// Applies the entry of slot `seq + 1`.
     ///
-    /// Errors: `Corrupted` if the slot is not the next one, or breaks a rule; the state must be discarded then.
+    /// Errors: `Corrupted` if the slot is not the next one or violates an invariant; the state must then be discarded.
     pub fn apply(&mut self, header: &SlotHeader, entry: &Entry) -> Result<Applied> {
         let expected = (self.seq.next(), self.next_slot());
         if (header.seq, header.slot) != expected {
@@ -266,7 +266,7 @@ impl State {
         Ok(applied)
     }
 
-    /// Transitions are compared with the state before only where tests and models look.
+    /// Transition invariants are checked only in debug builds (tests and models).
     fn clone_for_check(&self) -> Option<Self> {
         cfg!(debug_assertions).then(|| self.clone())
     }
@@ -344,7 +344,7 @@ impl State {
         }
     }
 
-    /// Takes the schema after an entry that writes documents or changes their attributes, if that may be.
+    /// Checks that the namespace is writable, then installs the entry's schema, if any.
     fn apply_schema(&mut self, schema: Option<&Arc<NamespaceSchema>>) -> Applied {
         if self.life != Life::Live {
             return Applied::NoOp("the namespace is dropped");
@@ -385,7 +385,7 @@ impl State {
         Applied::Effective
     }
 
-    /// Ends a claim; gives what it was for, if it was active.
+    /// Ends a claim and returns its kind, if it was active.
     pub(super) fn end_claim(&mut self, claim: WalSeq) -> Option<ClaimKind> {
         self.merging.remove(&claim);
         self.claims.remove(&claim)
@@ -432,7 +432,7 @@ impl State {
         Applied::Effective
     }
 
-    /// The live segments with their deletions updated; `None` where one is gone or has changed.
+    /// The live segments with their deletions updated; `None` if one was removed or its generation changed.
     fn with_deletions(&self, updates: &[DeletionUpdate]) -> Option<Vec<Arc<Segment>>> {
         let mut segments = self.segments.clone();
         for update in updates {
@@ -448,8 +448,7 @@ impl State {
         Some(segments)
     }
 
-    /// Rows stay as they are, so that deletions of the segment may change meanwhile; an index file that came first
-    /// makes this one a no-op.
+    /// Rows are unaffected, so concurrent deletions do not conflict. A no-op if another build replaced the index file first.
     fn apply_build(&mut self, claim: WalSeq, built: &IndexUpdate) -> Applied {
         if self.claims.get(&claim) != Some(&ClaimKind::IndexBuild) {
             return Applied::NoOp("the claim is not active");
@@ -477,12 +476,12 @@ impl State {
             .ok()
     }
 
-    /// A live segment.
+    /// Looks up a live segment.
     pub fn segment(&self, id: SegmentId) -> Option<&Arc<Segment>> {
         self.segments.get(self.segment_at(id)?)
     }
 
-    /// A state can be pinned only while its objects surely live: the state just before this entry, a
+    /// A state can be pinned only while its objects are guaranteed to exist: the state just before this entry, a
     /// retained one, or one that is pinned already.
     fn apply_pin(&mut self, header: &SlotHeader, id: Id16, at: WalSeq, owner: &str) -> Applied {
         let held = at.next() == header.seq
@@ -501,13 +500,13 @@ impl State {
         if floor.is_some_and(|floor| floor >= oldest_needed) {
             return Applied::NoOp("the blocks are still needed");
         }
-        // What was given up once stays given up, whoever lists it again: its manifest may be gone.
+        // A released manifest stays released even if listed again: it may already be deleted.
         let may_stay = |seq: &WalSeq| *seq < self.seq && self.retains(*seq);
         let retained: BTreeSet<WalSeq> = retained.iter().copied().filter(may_stay).collect();
         if retained.last() < self.retained.last() {
             return Applied::NoOp("a newer truncation came first");
         }
-        // `floor` names the last block that goes; the state keeps the first that stays. It only rises:
+        // The entry's `floor` is the last deletable block, the state's is the first retained one. It never decreases, so
         // a stale truncation is harmless.
         if let Some(floor) = floor {
             self.floor = self.floor.max(floor.saturating_add(1));
@@ -516,18 +515,18 @@ impl State {
         Applied::Effective
     }
 
-    /// Whether no truncation has given up the manifest of the state at `seq`.
+    /// Whether the manifest at `seq` has not been released by a truncation.
     pub fn retains(&self, seq: WalSeq) -> bool {
         let newest = self.retained.last();
         newest.is_none_or(|newest| seq > *newest) || self.retained.contains(&seq)
     }
 
-    /// Whether the manifest of the state at `seq` may be deleted: no state to come retains it, or can pin it.
+    /// Whether the manifest at `seq` may be deleted: no future state retains it or can pin it.
     pub fn has_given_up(&self, seq: WalSeq) -> bool {
         !self.retains(seq) && !self.pins.values().any(|pin| pin.at == seq)
     }
 
-    /// An undelete whose record an earlier life had already is late: what it restored was dropped since.
+    /// An undelete whose record was already applied is stale, and must not undo a later drop.
     fn apply_undrop(&mut self, record: Option<u64>) -> Applied {
         if record.is_some_and(|record| self.restored_by() >= record) {
             return Applied::NoOp("the namespace was restored by this record or a later one");
@@ -539,7 +538,7 @@ impl State {
         applied
     }
 
-    /// The record of the name that restored it last; 0 where none did.
+    /// The name record of the most recent undelete; 0 if there was none.
     pub fn restored_by(&self) -> u64 {
         self.restored.unwrap_or(0)
     }
@@ -579,13 +578,13 @@ fn anchor_of_block(block: &Block) -> Anchor {
     }
 }
 
-/// What a state knows of a batch.
+/// The commit status of a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum BatchFate {
-    /// It is in the log, at this sequence.
+    /// Committed at this sequence.
     Committed(WalSeq),
-    /// It is certainly not in the log.
+    /// Definitely not in the log.
     Absent,
-    /// The state does not remember far enough back to tell.
+    /// Unknown: the retained batch ids do not reach back far enough.
     Forgotten,
 }

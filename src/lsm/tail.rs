@@ -1,16 +1,15 @@
-//! The tail: committed rows that are in no segment yet, in memory, always searched.
+//! The tail (memtable): committed rows not yet flushed to a segment, held in memory and searched by every query.
 //!
-//! Rows lie in immutable chunks. A commit adds a small chunk; neighbours are merged while the left one is
-//! small and no larger than the right one, so a row is copied O(log n) times and chunks stay few. Each row carries
-//! the sequence that bore it and, once superseded, the one that killed it: a view at sequence s sees the
-//! rows with born <= s < dead. Chunks that a view holds are never changed but for later deaths, which it
-//! does not see, so readers take no lock.
+//! Rows are stored in immutable chunks. A commit adds a small chunk; neighbours are merged while the left one is small
+//! and no larger than the right one, so a row is copied O(log n) times and chunks stay few. Each row carries the sequence
+//! that inserted it (`born`) and, once superseded, the one that deleted it (`dead`): a view at sequence s sees the rows
+//! with born <= s < dead. A view's chunks change only through later deletes, which it does not see, so readers take no
+//! lock.
 //!
-//! Ids that entries of the tail touched may also lie in segments, where their rows are gone then: the tail
-//! remembers which, in the order of the log.
+//! An id written or deleted in the tail shadows any row it has in a segment, so the tail records these ids in log order.
 //!
-//! Its bytes in memory are those of the rows and of all that is kept for each of them: when it was born and
-//! died, its place in the index of ids, its id as one that was touched (`weight.rs`).
+//! Memory accounting covers the rows and all per-row overhead: both sequences, the id index and the list of touched ids
+//! (`weight.rs`).
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -27,37 +26,36 @@ use crate::error::{Error, Result};
 use crate::rows;
 use crate::types::{Analysis, AttrId, DocId, IdRef, NamespaceSchema, WalSeq, limits};
 
-/// Chunks of so many rows are left alone: a scan gains nothing from larger ones, and a commit of many rows is
-/// not copied.
+/// Chunks with at least this many rows are not merged: scans gain nothing from larger ones, and large commits avoid a copy.
 const CHUNK_ROWS_ENOUGH: usize = limits::CHUNK_ROWS_MAX / 8;
 
-/// The `dead` of a row that lives.
+/// The `dead` value of a live row.
 const ALIVE: u64 = u64::MAX;
 
-/// Some rows of the tail, in commit order.
+/// A run of tail rows, in commit order.
 #[derive(Debug)]
 pub struct Chunk {
     first_ordinal: u64,
     rows: RecordBatch,
     born: Born,
-    /// When each row died; made once the first one does.
+    /// The delete sequence of each row; allocated on the first delete.
     dead: OnceLock<Box<[AtomicU64]>>,
     derived: Derived,
 }
 
-/// When the rows of a chunk were born.
+/// The insert sequences of a chunk's rows.
 #[derive(Debug)]
 enum Born {
-    /// All of them with one entry.
+    /// All rows come from the same entry.
     Together(u64),
     Each(Box<[u64]>),
 }
 
-/// What readers made of the text of a chunk, to search it.
+/// Text indexes of a chunk, built lazily by readers.
 #[derive(Default)]
 struct Derived {
     made: Mutex<BTreeMap<(AttrId, Analysis), Arc<dyn Any + Send + Sync>>>,
-    /// Of all that was made.
+    /// Total size of the indexes.
     bytes: AtomicU64,
 }
 
@@ -83,18 +81,18 @@ impl Chunk {
         &self.rows
     }
 
-    /// Rows, live or not.
+    /// Number of rows, including deleted ones.
     pub fn len(&self) -> usize {
         self.rows.num_rows()
     }
 
-    /// Whether there are none; never in a tail.
+    /// Whether the chunk has no rows; never true in a tail.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Gives what was made of the text of an attribute under an analysis; the first who asks makes it, and others wait. It
-    /// goes with the chunk, and the bytes that `make` says it takes count among the tail's. Errors: of `make`.
+    /// Returns the text index for an attribute and analysis; the first caller builds it while others block. The index is
+    /// dropped with the chunk, and the size that `make` reports counts as tail memory. Errors: those of `make`.
     pub fn derived<T: Any + Send + Sync>(
         &self,
         of: (AttrId, Analysis),
@@ -121,7 +119,7 @@ impl Chunk {
         (rows::memory_bytes(&self.rows) + born + dead + size_of::<Self>()) as u64
     }
 
-    /// What it takes to know when rows died.
+    /// Size of the `dead` array.
     fn dead_bytes(&self) -> usize {
         self.len() * size_of::<AtomicU64>()
     }
@@ -143,9 +141,9 @@ impl Chunk {
         row < self.len() && self.born_at(row) <= seq.0 && self.dead_at(row) > seq.0
     }
 
-    /// Whether a view at `seq` certainly sees all rows.
+    /// Whether a view at `seq` is guaranteed to see all rows.
     pub fn is_all_visible(&self, seq: WalSeq) -> bool {
-        // Rows are in the order of their births.
+        // Rows are ordered by insert sequence.
         let born = self
             .len()
             .checked_sub(1)
@@ -159,8 +157,7 @@ impl Chunk {
         rows.map(|row| row as u32).collect()
     }
 
-    /// The rows born after `seq` that still live, as a chunk that begins at `first_ordinal`; `None` if there
-    /// are none.
+    /// The live rows inserted after `seq`, as a chunk starting at `first_ordinal`; `None` if there are none.
     fn born_after(&self, seq: WalSeq, first_ordinal: u64) -> Result<Option<Self>> {
         let later = |row: &u32| {
             let row = *row as usize;
@@ -170,7 +167,7 @@ impl Chunk {
         if rows.is_empty() {
             return Ok(None);
         }
-        // A part of a batch would hold on to all of it.
+        // Copy, because a slice would keep the whole batch alive.
         let is_whole = rows.len() == self.len();
         let batch = match is_whole {
             true => self.rows.clone(),
@@ -204,12 +201,12 @@ impl Chunk {
     }
 }
 
-/// Ids that entries of the tail touched, in the order of the log. Grows while views hold it.
+/// Ids written or deleted in the tail, in log order. Appended to while views share it.
 #[derive(Debug, Default)]
 pub struct Touched(RwLock<Vec<(WalSeq, ArrayRef)>>);
 
 impl Touched {
-    /// Lists what entries with `after < seq <= up_to` touched: the entry, its ids as an id column.
+    /// Returns the sequence and id column of the entries with `after < seq <= up_to`.
     pub fn between(&self, after: WalSeq, up_to: WalSeq) -> Vec<(WalSeq, ArrayRef)> {
         let all = self.0.read();
         let from = all.partition_point(|(seq, _)| *seq <= after);
@@ -221,7 +218,7 @@ impl Touched {
         self.0.read().is_empty()
     }
 
-    /// Remembers ids, and gives the memory that takes.
+    /// Records ids and returns their memory usage.
     fn push(&self, seq: WalSeq, ids: &ArrayRef) -> Result<u64> {
         let ids = rows::detached(ids)?;
         let bytes = weight::ids(&ids);
@@ -230,21 +227,21 @@ impl Touched {
     }
 }
 
-/// What the tail knows of an id.
+/// The result of looking up an id in the tail.
 #[derive(Debug, Clone)]
 pub enum Latest {
-    /// Its document, as a batch of one row.
+    /// The current document, as a one-row batch.
     Document(RecordBatch),
-    /// It is deleted.
+    /// A tombstone.
     Deleted,
-    /// Nothing: segments may have it.
+    /// Not in the tail; a segment may have the id.
     Unknown,
 }
 
-/// What a reader sees of the tail: chunks and totals at one sequence.
+/// A reader's view of the tail: chunks and totals at one sequence.
 #[derive(Debug, Clone, Default)]
 pub struct TailView {
-    /// The state seen.
+    /// The view's sequence.
     pub seq: WalSeq,
     /// All chunks, in commit order.
     pub chunks: Arc<[Arc<Chunk>]>,
@@ -252,7 +249,7 @@ pub struct TailView {
     pub live_rows: u64,
     /// Logical bytes of the live rows.
     pub live_bytes: u64,
-    /// Memory held, bytes.
+    /// Memory usage in bytes.
     pub memory_bytes: u64,
     /// Ids touched after the last flush.
     pub touched: Arc<Touched>,
@@ -264,8 +261,8 @@ impl TailView {
         !self.touched.is_empty()
     }
 
-    /// The rows that this view sees, in commit order, each with the entry that wrote it ([`AttrId::SEQ`]). Errors: `Internal` if they
-    /// cannot be copied.
+    /// The visible rows in commit order, each with the sequence that wrote it ([`AttrId::SEQ`]).
+    /// Errors: `Internal` if they cannot be copied.
     pub fn visible(&self) -> Result<Vec<RecordBatch>> {
         let chunks = self.chunks.iter().map(|chunk| {
             let rows = chunk.visible_rows(self.seq);
@@ -281,7 +278,7 @@ impl TailView {
     }
 }
 
-/// The writer's side: chunks, and where each id lives.
+/// The writer's side of the tail: the chunks and the id index.
 #[derive(Debug, Default)]
 pub struct Tail {
     chunks: Vec<Arc<Chunk>>,
@@ -297,7 +294,7 @@ pub struct Tail {
 impl Tail {
     /// Applies the rows of the write entry at `seq`; `schema` is the one after it.
     ///
-    /// Errors: `Corrupted` if the rows do not fit the schema; the tail must be discarded then.
+    /// Errors: `Corrupted` if the rows do not match the schema; the tail must then be discarded.
     pub fn apply(
         &mut self,
         seq: WalSeq,
@@ -340,7 +337,7 @@ impl Tail {
         Ok(())
     }
 
-    /// Notes where a row of a chunk's ids lives; gives where its id did.
+    /// Adds a chunk's row to the id index and returns the id's previous ordinal.
     fn place(&mut self, ids: &ArrayRef, row: usize, first_ordinal: u64) -> Option<u64> {
         let (chunks, id) = (&self.chunks, rows::id_ref_at(ids, row));
         let ordinal = first_ordinal + row as u64;
@@ -362,10 +359,9 @@ impl Tail {
         self.live_rows = self.live_rows.saturating_sub(1);
     }
 
-    /// Lets go of what a flush has moved into segments: all that entries up to `up_to` did. Views that hold
-    /// it keep it.
+    /// Releases the flushed entries, up to `up_to`. Existing views are unaffected.
     ///
-    /// Errors: `Internal` if rows cannot be copied; the tail must be discarded then.
+    /// Errors: `Internal` if rows cannot be copied; the tail must then be discarded.
     pub fn forget(&mut self, up_to: WalSeq, schema: &NamespaceSchema) -> Result<()> {
         let old = std::mem::take(self);
         let rest = old.touched.between(up_to, WalSeq(u64::MAX));
@@ -412,7 +408,7 @@ impl Tail {
         Ok(())
     }
 
-    /// What the tail knows of an id.
+    /// Looks up an id.
     ///
     /// Errors: `Internal` if the row cannot be copied.
     pub fn get(&self, id: &DocId) -> Result<Latest> {
@@ -430,7 +426,7 @@ impl Tail {
         }
     }
 
-    /// What a reader at `seq`, the newest sequence applied, sees.
+    /// Creates a view at `seq`, which must be the newest sequence applied.
     pub fn view(&self, seq: WalSeq) -> TailView {
         TailView {
             seq,
@@ -447,7 +443,7 @@ impl Tail {
         !self.touched.is_empty()
     }
 
-    /// Memory held, bytes: rows, what is kept of each, what readers made of their text, and the index of ids.
+    /// Memory usage in bytes: rows, per-row overhead, text indexes and the id index.
     pub fn memory_bytes(&self) -> u64 {
         let derived = |chunk: &Arc<Chunk>| chunk.derived.bytes.load(Ordering::Relaxed);
         let derived: u64 = self.chunks.iter().map(derived).sum();
@@ -455,7 +451,7 @@ impl Tail {
     }
 }
 
-/// The chunk that has the row of a number, and where in it.
+/// Resolves an ordinal to its chunk and the row within it.
 fn locate(chunks: &[Arc<Chunk>], ordinal: u64) -> Option<(&Arc<Chunk>, usize)> {
     let after = chunks.partition_point(|chunk| chunk.first_ordinal <= ordinal);
     let chunk = chunks.get(after.checked_sub(1)?)?;
@@ -485,7 +481,7 @@ mod tests {
         DocId::String(format!("a document of the name {n}").into())
     }
 
-    /// Every structure weighed again, one by one.
+    /// Recomputes the memory usage from scratch.
     fn walked(tail: &Tail) -> u64 {
         let chunks = tail.chunks.iter().map(|chunk| chunk.memory_bytes());
         let touched = tail.touched.between(WalSeq(0), WalSeq(u64::MAX));
@@ -515,7 +511,7 @@ mod tests {
             }
             assert_eq!(tail.memory_bytes(), walked(&tail), "after {seq}");
         }
-        // The id of a row lies in its chunk and in the list of touched ones, and its place in a table.
+        // Each id is stored in its chunk and in the touched list, and has an entry in the id index.
         let least = tail.live_rows * (2 * 24 + 16);
         assert!(tail.memory_bytes() > least, "{}", tail.memory_bytes());
         tail.forget(WalSeq(300), &schema).expect("forgotten");

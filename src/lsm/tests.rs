@@ -74,7 +74,7 @@ fn tail_after_a_flush_keeps_what_came_later_and_old_views_see_what_they_saw() {
         [2, 3, 4],
         "a view is for ever"
     );
-    // What later entries touched may have rows in the segment.
+    // Ids touched by later entries may have rows in the segment.
     let touched = after.touched.between(WalSeq(3), WalSeq(5));
     let touched: Vec<(u64, Vec<DocId>)> = touched
         .iter()
@@ -266,7 +266,7 @@ fn flush_with_stale_deletions_means_nothing() {
     assert_eq!(step(&mut state, &fresh), Applied::Effective);
 }
 
-/// A state of segments 2/0 and 2/1 without an index of attribute 7, and claims 6 and 7 to build.
+/// A state with segments 2/0 and 2/1, which lack an index for attribute 7, and index build claims 6 and 7.
 fn unindexed() -> State {
     let mut state = claimed();
     let without = |n| Segment {
@@ -372,7 +372,7 @@ fn truncation_never_retains_again_what_an_earlier_one_gave_up() {
     assert_eq!(step(&mut state, &truncate(&[1, 2, 3])), Applied::Effective);
     assert_eq!(step(&mut state, &truncate(&[2, 3])), Applied::Effective);
     assert!(state.has_given_up(WalSeq(1)) && !state.has_given_up(WalSeq(2)));
-    // Whoever listed the manifests before the second truncation comes late.
+    // A stale truncation, based on a listing from before the second one.
     assert_eq!(step(&mut state, &truncate(&[1, 2, 3])), Applied::Effective);
     assert_eq!(retained(&state), [2, 3]);
     let stale = step(&mut state, &truncate(&[1, 2]));

@@ -1,16 +1,16 @@
-//! How much of the log may go, and which manifests stay.
+//! Log truncation and manifest retention.
 
 use super::state::State;
 use crate::types::{Timestamp, WalSeq, limits};
 
-/// Manifests that always stay.
+/// Minimum number of manifests retained.
 pub const MANIFESTS_KEPT: usize = 2;
 
-/// Which manifests stay, newest first: the newest two, those of the last `history_ms`, and the one before these, from
-/// which the states at the beginning of that time are told.
+/// Selects the manifests to retain, newest first: the newest two, those from the last `history_ms`, and the one before
+/// them, from which the earliest states in that window are replayed.
 ///
-/// `listed`: all there are with when each was written, newest first, by the same clock as `now`. Who waits longer than
-/// that clock says keeps more, never less than two.
+/// `listed`: all manifests with their write times, newest first, by the same clock as `now`. A lagging clock retains
+/// more; at least two are always retained.
 pub fn retained(listed: &[(WalSeq, Timestamp)], now: Timestamp, history_ms: u64) -> Vec<WalSeq> {
     let n_kept = match n_young(listed, now, history_ms) {
         0 => MANIFESTS_KEPT,
@@ -19,10 +19,10 @@ pub fn retained(listed: &[(WalSeq, Timestamp)], now: Timestamp, history_ms: u64)
     listed.iter().take(n_kept).map(|(seq, _)| *seq).collect()
 }
 
-/// How many manifests, from the newest on, are of the last `history_ms`. Arguments: as of `retained`.
+/// Counts the leading manifests written within the last `history_ms`. Arguments: as for `retained`.
 pub fn n_young(listed: &[(WalSeq, Timestamp)], now: Timestamp, history_ms: u64) -> usize {
     let history_ms = i64::try_from(history_ms).unwrap_or(i64::MAX);
-    // Written in the future, by a clock that differs: just now.
+    // A future timestamp (clock skew) counts as age zero.
     let age_ms = |written: &Timestamp| now.0.saturating_sub(written.0).max(0);
     let is_young = |written: &Timestamp| age_ms(written) < history_ms;
     let young = listed.iter().take_while(|(_, written)| is_young(written));
@@ -31,9 +31,9 @@ pub fn n_young(listed: &[(WalSeq, Timestamp)], now: Timestamp, history_ms: u64) 
 
 /// The last block that may be deleted, or `None`.
 ///
-/// `protected`: the manifests that stay (the newest two durable ones, read back, and those within the
-/// retention of history). Each stands for its state together with the slots after its `flushed_seq`, so
-/// both its own block and the block of its first unflushed slot stay; so do the newest `keep_blocks`.
+/// `protected`: the retained manifests (the newest two durable ones, read back, and those in the history window). Each
+/// needs the slots after its `flushed_seq`, so both its own block and the block of its first unflushed slot are kept, as
+/// are the newest `keep_blocks`.
 pub fn floor_below(protected: &[State], current: &State, keep_blocks: u64) -> Option<u64> {
     if protected.is_empty() {
         return None;
@@ -67,7 +67,7 @@ mod tests {
             (1_000, 350, vec![9, 8, 7, 6]),
             (1_000, u64::MAX, (1..10).rev().collect()),
             (90_000, 350, vec![9, 8]),
-            // A clock that is behind keeps more, but what is not asked for.
+            // A lagging clock retains more, unless history is disabled.
             (0, 0, vec![9, 8]),
             (0, 350, (1..10).rev().collect()),
         ] {

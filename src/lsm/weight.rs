@@ -1,4 +1,4 @@
-//! What the tail's own structures take in memory: its bound counts them beside the rows.
+//! Memory estimates for the tail's bookkeeping, which counts towards its size limit.
 
 use std::mem::size_of;
 
@@ -6,7 +6,7 @@ use arrow::array::{Array, ArrayRef};
 
 use crate::types::DocId;
 
-/// An allocation of `bytes`, as allocators round it and with what they note of it.
+/// Size of an allocation, including the allocator's header and rounding.
 fn allocated(bytes: usize) -> u64 {
     match bytes {
         0 => 0,
@@ -14,8 +14,8 @@ fn allocated(bytes: usize) -> u64 {
     }
 }
 
-/// The table of a hash map that has room for `capacity` entries of `K` and `V` before it grows: a power of
-/// two of places, seven of eight of which are used, each with a byte of control.
+/// Size of a hash table with the given capacity: a power-of-two number of buckets at a load factor of 7/8, each with a
+/// control byte.
 pub(super) fn table<K, V>(capacity: usize) -> u64 {
     if capacity == 0 {
         return 0;
@@ -24,7 +24,7 @@ pub(super) fn table<K, V>(capacity: usize) -> u64 {
     allocated(places * (size_of::<(K, V)>() + 1) + 16)
 }
 
-/// What an id holds beside its own place.
+/// Heap size of an id.
 pub(super) fn id(id: &DocId) -> u64 {
     match id {
         DocId::String(text) => allocated(text.len()),
@@ -32,7 +32,7 @@ pub(super) fn id(id: &DocId) -> u64 {
     }
 }
 
-/// A column of ids that a list holds with its sequence.
+/// Size of an id column and its entry in the touched list.
 pub(super) fn ids(ids: &ArrayRef) -> u64 {
     (ids.get_array_memory_size() + 2 * size_of::<(u64, ArrayRef)>()) as u64
 }

@@ -6,45 +6,45 @@ use crate::lsm::State;
 use crate::store::{Bucket, Listed, read_proved};
 use crate::types::{NamespaceId, WalSeq};
 
-/// Where a state that was loaded came from.
+/// The source of a loaded state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Origin {
     /// The manifest of its sequence.
     Manifest,
-    /// The copy beside the manifests, since the newest of them is damaged.
+    /// The `head` copy, because the newest manifest is corrupt.
     Head,
 }
 
-/// Which manifests may be loaded.
+/// Restrictions on the manifests to load.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Wanted {
-    /// Only those of states before this one.
+    /// Exclusive upper bound on the sequence.
     pub below: Option<WalSeq>,
-    /// Whether the copy may stand for one that is damaged.
+    /// Whether the `head` copy may substitute for a corrupt manifest.
     pub head: bool,
 }
 
 impl Wanted {
-    /// All of them.
+    /// No restrictions.
     pub const ANY: Self = Self {
         below: None,
         head: true,
     };
 }
 
-/// What was found of manifests.
+/// The result of loading manifests.
 #[derive(Debug, Default)]
 pub struct Found<T> {
     /// The states.
     pub states: T,
-    /// What is wrong with those that were passed over, newest first.
+    /// Errors for the corrupt manifests that were skipped, newest first.
     pub damaged: Vec<Error>,
 }
 
-/// Loads the newest manifest that can be read. Where the newest is damaged, the copy of it; where that is
-/// damaged or older, an older one: the log is replayed from there.
+/// Loads the newest readable manifest. If the newest is corrupt, falls back to the `head` copy; if that is corrupt or
+/// stale, to an older manifest, from which the log is replayed.
 ///
-/// Errors: `Unavailable`; `unknown_format` of any.
+/// Errors: `Unavailable`; `unknown_format` for any manifest read.
 pub async fn load_newest(
     bucket: &dyn Bucket,
     id: NamespaceId,
@@ -68,7 +68,7 @@ pub async fn load_newest(
     })
 }
 
-/// Loads the manifest of one state; `None` where there is none. Errors: `Unavailable`; `Corrupted`; `unknown_format`.
+/// Loads the manifest at `seq`, if it exists. Errors: `Unavailable`; `Corrupted`; `unknown_format`.
 pub async fn load_at(bucket: &dyn Bucket, id: NamespaceId, seq: WalSeq) -> Result<Option<State>> {
     load_one(bucket, id, &path::manifest(id, seq), None).await
 }
@@ -96,7 +96,7 @@ async fn newest(
     Ok(found)
 }
 
-/// `None` where it was deleted since it was listed, or is not below what is wanted.
+/// Returns `None` if the manifest was deleted after being listed, or is excluded by `below`.
 async fn load_one(
     bucket: &dyn Bucket,
     id: NamespaceId,
@@ -112,7 +112,7 @@ async fn load_one(
     Ok(read.await?.found())
 }
 
-/// The copy of the newest manifest, where there is one that is whole.
+/// Loads the `head` copy of the newest manifest, if it exists and is intact.
 async fn load_head(bucket: &dyn Bucket, id: NamespaceId) -> Result<Option<State>> {
     let key = path::head(id);
     let decode = |bytes: bytes::Bytes| codec::decode(&key, None, &bytes);

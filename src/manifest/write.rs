@@ -10,19 +10,19 @@ use crate::runtime::{FailPoint, failpoint};
 use crate::store::{Bucket, Resolved, create_once};
 use crate::types::{NamespaceId, NamespaceName};
 
-/// What a manifest write found.
+/// The outcome of writing a manifest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Written {
-    /// The manifest is there, with our bytes.
+    /// The manifest exists with the expected content.
     Done,
-    /// The manifest is there with other bytes: two nodes disagree about one state.
+    /// The manifest exists with different content: two nodes disagree about the same state.
     Diverged,
 }
 
 /// Writes the manifest of `state`, then its advisory copies: `head`, and the name's hint.
 ///
-/// Idempotent: every node writes the same bytes. Errors: `Unavailable`, `OutcomeUnknown`; nothing depends
-/// on it, the log says it all.
+/// Idempotent: every node writes the same bytes. Errors: `Unavailable`, `OutcomeUnknown`; both are harmless, because the
+/// log is the source of truth.
 pub async fn write(
     bucket: &dyn Bucket,
     id: NamespaceId,

@@ -1,4 +1,4 @@
-//! Bringing batches written under older schemas to a newer one, joining and selecting rows.
+//! Aligning batches to a newer schema, concatenating them and selecting rows.
 
 use std::sync::Arc;
 
@@ -15,11 +15,11 @@ use super::vectors::VectorBuilder;
 use crate::error::{Error, Result};
 use crate::types::{AttributeSchema, AttributeType, NamespaceSchema};
 
-/// Gives the batch the columns of a schema: missing ones are null, those of dropped attributes go, and
-/// lists whose element type was not known become empty lists of the type now known.
+/// Aligns a batch to a schema: adds missing columns as nulls, removes dropped attributes, and converts lists of unknown
+/// element type to empty lists of the resolved type.
 ///
-/// A batch that fits already is returned as it is (its columns are shared). Errors: `Corrupted` if a
-/// column has a type the schema cannot have grown from.
+/// A batch that already matches is returned without copying. Errors: `Corrupted` if a column has a type that the schema
+/// cannot have evolved from.
 pub fn align(batch: &RecordBatch, schema: &NamespaceSchema) -> Result<RecordBatch> {
     let target = layout::arrow_schema(schema);
     if *batch.schema_ref() == target {
@@ -30,7 +30,7 @@ pub fn align(batch: &RecordBatch, schema: &NamespaceSchema) -> Result<RecordBatc
     let mut columns = vec![if ids.data_type() == id_type {
         Arc::clone(ids)
     } else if ids.is_empty() {
-        // No rows, so nothing says that their ids were of another kind.
+        // An empty batch is compatible with any id kind.
         new_empty_array(id_type)
     } else {
         return Err(Error::corrupted(format!(
@@ -47,8 +47,8 @@ pub fn align(batch: &RecordBatch, schema: &NamespaceSchema) -> Result<RecordBatc
     RecordBatch::try_new(target, columns).map_err(broken)
 }
 
-/// Joins batches, each aligned to the schema first; no batches give an empty one.
-/// Errors: like `align`, and `Internal` if a joined column would pass 2 GiB.
+/// Aligns batches to the schema and concatenates them; returns an empty batch for no input.
+/// Errors: as `align`, and `Internal` if a column would exceed 2 GiB.
 pub fn concat(batches: &[RecordBatch], schema: &NamespaceSchema) -> Result<RecordBatch> {
     let target = layout::arrow_schema(schema);
     let aligned = batches
@@ -61,7 +61,7 @@ pub fn concat(batches: &[RecordBatch], schema: &NamespaceSchema) -> Result<Recor
     compute::concat_batches(&target, &aligned).map_err(broken)
 }
 
-/// Copies the named rows, in the order named. Errors: `Internal` if a row is out of range.
+/// Copies the given rows, in the given order. Errors: `Internal` if a row is out of range.
 pub fn take_rows(batch: &RecordBatch, rows: &[u32]) -> Result<RecordBatch> {
     if let Some(row) = rows.iter().find(|row| **row as usize >= batch.num_rows()) {
         return Err(Error::internal(format!(
@@ -102,7 +102,7 @@ fn retype(column: &ArrayRef, name: &str, attribute: &AttributeSchema) -> Result<
 
 fn null_column(attribute: &AttributeSchema, rows: usize) -> Result<ArrayRef> {
     match attribute.kind {
-        // The child must stay without nulls, so that a vector column is one plain slice.
+        // The child array must have no nulls, so that a vector column is one plain slice.
         AttributeType::Vector { dims, element } => VectorBuilder::nulls(dims, element, rows),
         kind => Ok(new_null_array(&layout::attribute_type(kind), rows)),
     }

@@ -1,5 +1,4 @@
-//! Columns that no client wrote: numbers worked out for rows, and when these were written, so that they are looked at as attributes
-//! are.
+//! Synthetic columns: computed values and write sequences, added to a batch so that they can be read like attributes.
 
 use std::sync::Arc;
 
@@ -11,17 +10,17 @@ use super::layout;
 use crate::error::{Error, Result};
 use crate::types::{AttrId, DocId, IdKind, NamespaceSchema};
 
-/// The number of the `at`-th such column: no attribute ever gets so far.
+/// The id of the `at`-th computed column, from a range that real attributes never reach.
 pub fn number_column(at: usize) -> AttrId {
     AttrId(u32::MAX - at as u32)
 }
 
-/// Adds columns of numbers, one a row each. Errors: `Internal` if there are more or fewer.
+/// Appends numeric columns. Errors: `Internal` if a length differs from the row count.
 pub fn with_numbers(
     batch: &RecordBatch,
     mut numbers: Vec<(AttrId, Vec<f64>)>,
 ) -> Result<RecordBatch> {
-    // Columns ascend by their numbers.
+    // Columns must be in ascending id order.
     numbers.sort_by_key(|(attr, _)| *attr);
     let numbers = numbers.into_iter();
     with_columns(
@@ -30,13 +29,13 @@ pub fn with_numbers(
     )
 }
 
-/// Adds the column [`AttrId::SEQ`]. Errors: `Internal` if there are more or fewer than rows.
+/// Appends the column [`AttrId::SEQ`]. Errors: `Internal` if its length differs from the row count.
 pub fn with_seqs(batch: &RecordBatch, seqs: Vec<u64>) -> Result<RecordBatch> {
     let seqs = Arc::new(UInt64Array::from(seqs)) as ArrayRef;
     with_columns(batch, std::iter::once((AttrId::SEQ, seqs)))
 }
 
-/// Adds columns whose numbers are above those of the batch, ascending.
+/// Appends columns, whose ids must be ascending and greater than those in the batch.
 fn with_columns(
     batch: &RecordBatch,
     added: impl Iterator<Item = (AttrId, ArrayRef)>,
@@ -51,7 +50,7 @@ fn with_columns(
         .map_err(|error| Error::internal("cannot add columns to rows").with_source(error))
 }
 
-/// Rows of which only the ids are known. Errors: `Internal` if an id is of another kind.
+/// Builds a batch with only the id column. Errors: `Internal` if an id is of the wrong kind.
 pub fn of_ids(kind: IdKind, ids: &[DocId]) -> Result<RecordBatch> {
     let schema = NamespaceSchema {
         id_kind: Some(kind),

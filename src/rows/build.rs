@@ -39,7 +39,7 @@ pub enum ScalarBuilder {
 }
 
 impl ScalarBuilder {
-    /// Makes an empty column with room for `rows`.
+    /// Creates an empty column with capacity for `rows`.
     pub fn new(kind: ScalarType, rows: usize) -> Self {
         match kind {
             ScalarType::String => Self::String(StringBuilder::with_capacity(rows, 0)),
@@ -67,7 +67,7 @@ impl ScalarBuilder {
         }
     }
 
-    /// Adds a value. Errors: `TooLarge` if a column's text would pass 2 GiB, `Internal` for a value of
+    /// Adds a value. Errors: `TooLarge` if a column's text would exceed 2 GiB, `Internal` for a value of
     /// another type.
     pub fn push(&mut self, value: &Value) -> Result<()> {
         match (self, value) {
@@ -157,7 +157,7 @@ impl ListBuilder {
     }
 }
 
-/// What a column is built with.
+/// The type-specific builder of a column.
 #[derive(Debug)]
 pub enum ColumnKind {
     /// Scalars.
@@ -180,7 +180,7 @@ pub struct ColumnBuilder {
 }
 
 impl ColumnBuilder {
-    /// Makes an empty column with room for `rows`.
+    /// Creates an empty column with capacity for `rows`.
     pub fn new(kind: AttributeType, rows: usize) -> Self {
         let kind = match kind {
             AttributeType::Scalar(scalar) => ColumnKind::Scalar(ScalarBuilder::new(scalar, rows)),
@@ -207,7 +207,7 @@ impl ColumnBuilder {
         self.rows == 0
     }
 
-    /// Adds one row by what `fill` pushes: exactly one value, list or vector.
+    /// Adds one row; `fill` must push exactly one value, list or vector.
     pub fn push_with<E>(
         &mut self,
         fill: impl FnOnce(&mut ColumnKind) -> Result<(), E>,
@@ -229,7 +229,7 @@ impl ColumnBuilder {
         self.rows += 1;
     }
 
-    /// Adds a row. Errors: `Internal` for a value of another type, `TooLarge` over 2 GiB of one column.
+    /// Adds a row. Errors: `Internal` for a value of the wrong type, `TooLarge` if the column would exceed 2 GiB.
     pub fn push(&mut self, value: &Value) -> Result<()> {
         if *value == Value::Null {
             self.push_null();
@@ -250,7 +250,7 @@ impl ColumnBuilder {
         })
     }
 
-    /// Ends the column. Errors: `Internal` if Arrow refuses it.
+    /// Builds the column. Errors: `Internal` if Arrow rejects it.
     pub fn finish(self) -> Result<ArrayRef> {
         match self.kind {
             ColumnKind::Scalar(builder) => Ok(builder.finish()),
@@ -273,7 +273,7 @@ pub struct RowsBuilder {
 }
 
 impl RowsBuilder {
-    /// Makes an empty batch with room for `rows`.
+    /// Creates an empty batch with capacity for `rows`.
     pub fn new(schema: &NamespaceSchema, rows: usize) -> Self {
         let attributes = layout::attributes_in_order(schema);
         Self {
@@ -293,12 +293,12 @@ impl RowsBuilder {
         self.attrs.binary_search(&attr).ok()
     }
 
-    /// The column at a position of this row, to push at most one value to before `end_row`.
+    /// The column builder at `position`; push at most one value to it before `end_row`.
     pub fn column(&mut self, position: usize) -> Option<&mut ColumnBuilder> {
         self.columns.get_mut(position)
     }
 
-    /// Rows ended so far.
+    /// Number of completed rows.
     pub fn len(&self) -> usize {
         self.ids.len()
     }
@@ -308,7 +308,7 @@ impl RowsBuilder {
         self.ids.is_empty()
     }
 
-    /// Ends a row: columns that got no value get null.
+    /// Completes a row, filling unset columns with null.
     pub fn end_row(&mut self, id: DocId) {
         self.ids.push(id);
         for column in &mut self.columns {
@@ -318,8 +318,8 @@ impl RowsBuilder {
         }
     }
 
-    /// Adds a whole row; attributes not named are null. Errors: `Internal` for an attribute the schema
-    /// has not, twice the same, or a value of another type.
+    /// Adds a whole row; omitted attributes are null. Errors: `Internal` for an unknown or duplicate attribute, or a
+    /// value of the wrong type.
     pub fn push_row(&mut self, id: DocId, attributes: &[(AttrId, Value)]) -> Result<()> {
         for (attr, value) in attributes {
             let row = self.ids.len();
@@ -336,7 +336,7 @@ impl RowsBuilder {
         Ok(())
     }
 
-    /// Ends the batch. Errors: `Internal` for an id of another kind, or if Arrow refuses it.
+    /// Builds the batch. Errors: `Internal` for an id of the wrong kind, or if Arrow rejects it.
     pub fn finish(self) -> Result<(Vec<DocId>, RecordBatch)> {
         let mut columns = vec![ids::id_array(self.id_kind, &self.ids)?];
         for column in self.columns {
@@ -356,7 +356,7 @@ pub(super) fn push_text(builder: &mut StringBuilder, text: &str) -> Result<()> {
     Ok(())
 }
 
-/// Adds bytes to a column. Errors: `TooLarge` if the column would pass 2 GiB.
+/// Adds bytes to a column. Errors: `TooLarge` if the column would exceed 2 GiB.
 pub fn push_bytes(builder: &mut BinaryBuilder, bytes: &[u8]) -> Result<()> {
     let total = builder.values_slice().len().saturating_add(bytes.len());
     if i32::try_from(total).is_err() {

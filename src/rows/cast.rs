@@ -1,4 +1,4 @@
-//! Lists of numbers that become vectors: the one change of type that keeps the values.
+//! Casting number lists to vectors: the only type change that preserves values.
 
 use arrow::array::RecordBatch;
 
@@ -8,21 +8,21 @@ use super::{align, cell, ids, layout};
 use crate::error::{Error, Result};
 use crate::types::{AttrId, AttributeType, NamespaceSchema, Value};
 
-/// An attribute of lists, and the one of vectors that takes its name and its values.
+/// A cast from a list attribute to a vector attribute of the same name.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Cast {
-    /// Name of both.
+    /// The shared name.
     pub name: String,
-    /// The lists.
+    /// The list attribute.
     pub from: AttrId,
-    /// The vectors.
+    /// The vector attribute.
     pub to: AttrId,
 }
 
-/// Brings rows to `schema`, which has the vectors of all casts, and makes them of the rows' lists.
+/// Aligns rows to `schema` and fills each cast's vector column from its list column.
 ///
-/// Errors: `InvalidRequest` naming the first row without a list, or whose list is no such vector; `Internal` for a cast that
-/// `schema` does not have.
+/// Errors: `InvalidRequest` naming the first row whose list is missing or not a valid vector; `Internal` if `schema`
+/// lacks a cast's target.
 pub fn cast(rows: &RecordBatch, casts: &[Cast], schema: &NamespaceSchema) -> Result<RecordBatch> {
     let aligned = align(rows, schema)?;
     let mut columns = aligned.columns().to_vec();
@@ -49,7 +49,7 @@ pub fn cast(rows: &RecordBatch, casts: &[Cast], schema: &NamespaceSchema) -> Res
         .map_err(|error| Error::internal("cannot make vectors of lists").with_source(error))
 }
 
-/// Errors: what was found instead of a vector of this type.
+/// Converts a list to a vector. Errors: a description of the offending value.
 fn vector_of(kind: AttributeType, list: &Value) -> Result<Value, String> {
     let (AttributeType::Vector { dims, element }, Value::Array(items)) = (kind, list) else {
         return Err("nothing".to_owned());

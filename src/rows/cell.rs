@@ -110,14 +110,14 @@ pub fn value_of(column: &dyn Array, row: usize) -> Value {
     ScalarColumn::of(column).map_or(Value::Null, |scalar| scalar.value(row))
 }
 
-/// Gives a vector column; `None` if the batch has no such column.
+/// Returns a vector column; `None` if the batch has no such column.
 ///
-/// Rows without a vector hold zeros here: ask `vector_nulls` which they are.
+/// Rows without a vector hold zeros; `vector_nulls` identifies them.
 pub fn vectors(batch: &RecordBatch, attr: AttrId) -> Option<VectorColumn<'_>> {
     VectorColumn::of(layout::column(batch, attr)?.as_ref())
 }
 
-/// Says which rows of a vector column have no vector; `None` if all have one, or the column is missing.
+/// The null bitmap of a vector column; `None` if the column has no nulls or is missing.
 pub fn vector_nulls(batch: &RecordBatch, attr: AttrId) -> Option<&NullBuffer> {
     layout::column(batch, attr)?
         .nulls()

@@ -12,7 +12,7 @@ use uuid::Uuid;
 use crate::error::{Error, Result};
 use crate::types::{DocId, IdKind, IdRef};
 
-/// Makes the id column of these ids, all of `kind`. Errors: `Internal` if one is of another kind.
+/// Builds an id column. Errors: `Internal` if an id is not of `kind`.
 pub fn id_array(kind: IdKind, ids: &[DocId]) -> Result<ArrayRef> {
     match kind {
         IdKind::Uint => {
@@ -50,10 +50,10 @@ pub fn id_array(kind: IdKind, ids: &[DocId]) -> Result<ArrayRef> {
     }
 }
 
-/// Most bytes of a buffer for each that an id column needs of it.
+/// Maximum ratio of buffer size to used bytes before an id column is copied.
 const BUFFER_TIMES_MAX: usize = 2;
 
-/// Gives an id column that holds on to no buffer of other columns: the same where it has its buffers to itself, else a copy.
+/// Returns an id column that does not keep other columns' buffers alive, copying it if necessary.
 ///
 /// Errors: `Internal` if it cannot be copied.
 pub fn detached(ids: &ArrayRef) -> Result<ArrayRef> {
@@ -68,12 +68,12 @@ pub fn detached(ids: &ArrayRef) -> Result<ArrayRef> {
 
 /// Reads one id.
 ///
-/// Panics if `row` is out of range or the column is no id column (`layout::check` refuses such batches).
+/// Panics if `row` is out of range or the column is not an id column (`layout::check` rejects such batches).
 pub fn id_at(ids: &ArrayRef, row: usize) -> DocId {
     id_ref_at(ids, row).into()
 }
 
-/// Reads one id where it lies. Panics like `id_at`.
+/// Borrows one id without copying. Panics like `id_at`.
 pub fn id_ref_at(ids: &ArrayRef, row: usize) -> IdRef<'_> {
     match ids.data_type() {
         DataType::UInt64 => IdRef::Uint(ids.as_primitive::<UInt64Type>().value(row)),
@@ -87,9 +87,9 @@ pub fn ids_of(ids: &ArrayRef) -> Vec<DocId> {
     (0..ids.len()).map(|row| id_at(ids, row)).collect()
 }
 
-/// Makes a uuid of a 16-byte slot of a FixedSizeBinary(16) column.
+/// Converts a FixedSizeBinary(16) value to a uuid.
 pub(crate) fn uuid_of(bytes: &[u8]) -> Uuid {
-    // The column's type fixes the width, so the nil uuid is never made here.
+    // The column's type fixes the width, so the fallback is unreachable.
     Uuid::from_slice(bytes).unwrap_or_default()
 }
 

@@ -1,4 +1,4 @@
-//! How a namespace's schema becomes an Arrow schema, and how a column is found again.
+//! Mapping from a namespace schema to an Arrow schema, and column lookup.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -33,7 +33,7 @@ pub fn attr_of(name: &str) -> Option<AttrId> {
     digits.parse().ok().filter(|_| canonical).map(AttrId)
 }
 
-/// Gives the Arrow type of an id column.
+/// Returns the Arrow type of an id column.
 pub fn id_type(kind: IdKind) -> DataType {
     match kind {
         IdKind::Uint => DataType::UInt64,
@@ -42,14 +42,14 @@ pub fn id_type(kind: IdKind) -> DataType {
     }
 }
 
-/// Gives the id kind of an Arrow type; `None` if ids are never stored so.
+/// Returns the id kind of an Arrow type; `None` if it is not an id type.
 pub fn id_kind_of(data_type: &DataType) -> Option<IdKind> {
     [IdKind::Uint, IdKind::Uuid, IdKind::String]
         .into_iter()
         .find(|kind| id_type(*kind) == *data_type)
 }
 
-/// Gives the Arrow type of a scalar.
+/// Returns the Arrow type of a scalar.
 pub fn scalar_type(kind: ScalarType) -> DataType {
     match kind {
         ScalarType::String => DataType::Utf8,
@@ -62,7 +62,7 @@ pub fn scalar_type(kind: ScalarType) -> DataType {
     }
 }
 
-/// Gives the Arrow type of a vector's numbers.
+/// Returns the Arrow type of a vector's elements.
 pub fn element_type(element: VectorElement) -> DataType {
     match element {
         VectorElement::F32 => DataType::Float32,
@@ -71,12 +71,12 @@ pub fn element_type(element: VectorElement) -> DataType {
     }
 }
 
-/// Gives the child field of a list or a vector.
+/// Returns the child field of a list or a vector.
 pub fn item_field(data_type: DataType) -> FieldRef {
     Arc::new(Field::new(ITEM_FIELD, data_type, false))
 }
 
-/// Gives the Arrow type of an attribute.
+/// Returns the Arrow type of an attribute.
 pub fn attribute_type(kind: AttributeType) -> DataType {
     match kind {
         AttributeType::Scalar(scalar) => scalar_type(scalar),
@@ -92,13 +92,13 @@ pub fn attribute_type(kind: AttributeType) -> DataType {
     }
 }
 
-/// Gives the field of an attribute. Vectors are nullable too: rows written before a namespace had
+/// Returns the field of an attribute. Vectors are nullable too: rows written before a namespace had
 /// vectors carry none.
 pub fn attribute_field(attribute: &AttributeSchema) -> Field {
     field_of(attribute.id, attribute_type(attribute.kind))
 }
 
-/// Gives the field of an attribute's column of this Arrow type.
+/// Returns the field of an attribute's column of this Arrow type.
 pub fn field_of(attr: AttrId, data_type: DataType) -> Field {
     Field::new(column_name(attr), data_type, true).with_metadata(field_id(u64::from(attr.0) + 1))
 }
@@ -118,7 +118,7 @@ pub fn attributes_in_order(schema: &NamespaceSchema) -> Vec<(&str, &AttributeSch
     attributes
 }
 
-/// Gives the Arrow schema of a namespace. A namespace whose id kind is not known yet has no rows; its
+/// Returns the Arrow schema of a namespace. A namespace whose id kind is not known yet has no rows; its
 /// id column is written as `UInt64`.
 pub fn arrow_schema(schema: &NamespaceSchema) -> SchemaRef {
     let kind = schema.id_kind.unwrap_or(IdKind::Uint);
@@ -133,7 +133,7 @@ pub fn arrow_schema(schema: &NamespaceSchema) -> SchemaRef {
 
 /// Finds an attribute's column; `None` if the batch has none, which reads as all null.
 ///
-/// Columns are in ascending attribute id after the id column, as `check` makes sure of.
+/// Relies on the ascending column order that `check` enforces.
 pub fn column(batch: &RecordBatch, attr: AttrId) -> Option<&ArrayRef> {
     let schema = batch.schema_ref();
     let fields = schema.fields().get(1..)?;
@@ -143,9 +143,9 @@ pub fn column(batch: &RecordBatch, attr: AttrId) -> Option<&ArrayRef> {
     batch.columns().get(position + 1)
 }
 
-/// Gives the id column.
+/// Returns the id column.
 ///
-/// Panics if the batch has no columns, which no checked or built batch is.
+/// Panics if the batch has no columns, which is impossible for a checked or built batch.
 pub fn id_column(batch: &RecordBatch) -> &ArrayRef {
     batch
         .columns()
@@ -153,9 +153,8 @@ pub fn id_column(batch: &RecordBatch) -> &ArrayRef {
         .expect("a batch of rows has an id column")
 }
 
-/// Checks that a batch read from outside keeps the layout: the id column first, of a legal type and
-/// without nulls, then attribute columns in ascending id, of legal types, each field with just the number and
-/// nullability that `arrow_schema` gives it. Errors: `Corrupted`.
+/// Validates the layout of a decoded batch: a non-null id column first, then attribute columns in ascending id order, all
+/// of legal types and with exactly the field id and nullability that `arrow_schema` assigns. Errors: `Corrupted`.
 pub fn check(batch: &RecordBatch) -> Result<()> {
     let fields = batch.schema_ref().fields();
     let (Some(id), Some(ids)) = (fields.first(), batch.columns().first()) else {

@@ -1,13 +1,12 @@
-//! Documents as Arrow record batches: the one layout used by the log, the tail and, later, segments.
+//! Documents as Arrow record batches: the layout shared by the log, the tail and segments.
 //!
 //! A batch has the column `id` first (UInt64, FixedSizeBinary(16) or Utf8, never null), then one column
 //! per attribute in ascending attribute id, named `a{attr_id}`. Scalars: Utf8, Int64, UInt64, Float64,
 //! FixedSizeBinary(16), Timestamp(Millisecond) without zone, Boolean, all nullable. Arrays: List of the
 //! scalar, child `item`, nullable list, non-null elements. `[]unknown`: List of Boolean,
-//! always empty. Bytes: Binary, nullable. Sparse vectors: Map of non-null
-//! Utf8 to non-null Float16, nullable, keys ascending. Vectors: FixedSizeList of non-null Float32, Float16 or Int8, null (over zeros)
-//! only in rows older than the vector attribute.
-//! Names live only in the schema; a column is found by its attribute's number.
+//! always empty. Bytes: Binary, nullable. Sparse vectors: Map of non-null Utf8 to non-null Float16, nullable, keys
+//! ascending. Vectors: FixedSizeList of non-null Float32, Float16 or Int8, null (over zeros) only in rows older than the
+//! vector attribute. Names are stored only in the schema; columns are looked up by attribute id.
 //!
 //! Must not know: IO, the log, JSON. Read `layout.rs` first.
 

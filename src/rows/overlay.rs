@@ -1,4 +1,4 @@
-//! Patching: some attributes of rows taken from other rows.
+//! Applying patches to a batch of rows.
 
 use arrow::array::{Array, RecordBatch};
 use arrow::compute;
@@ -8,19 +8,18 @@ use super::layout;
 use crate::error::{Error, Result};
 use crate::types::AttrId;
 
-/// Which rows of a batch of patches say something about an attribute, null included.
+/// The rows of a patch batch that set an attribute, possibly to null.
 #[derive(Debug, Clone)]
 pub struct Given {
     /// The attribute.
     pub attr: AttrId,
-    /// Rows of the patches that name it, ascending.
+    /// Row numbers in the patch batch, ascending.
     pub rows: Vec<u32>,
 }
 
-/// Gives `current` with the attributes that its patches name taken from them; `patch_rows` says for each
-/// row of `current` which row of `patches` patches it.
+/// Returns `current` with the patches applied; `patch_rows` maps each row of `current` to its row in `patches`.
 ///
-/// Both batches have the layout of one schema. Errors: `Internal` if they have not, or a row is out of range.
+/// Both batches must have the same schema. Errors: `Internal` if they do not, or if a row is out of range.
 pub fn overlay(
     current: &RecordBatch,
     patches: &RecordBatch,

@@ -1,4 +1,4 @@
-//! What arrived, turned into the type it is declared to have: the one place that decides what fits.
+//! Coercion of raw request values to their declared types. All coercion rules live here.
 
 use std::sync::Arc;
 
@@ -12,17 +12,17 @@ use crate::error::{Error, Result};
 use crate::types::document::RawValue;
 use crate::types::{DocId, IdKind, ScalarType, Timestamp, Value, VectorElement, limits};
 
-/// A value that does not fit: what was expected and what was found, for the caller to say where.
+/// A coercion failure; the caller adds the location.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Mismatch {
-    /// What would have fitted.
+    /// Description of the expected value.
     pub expected: String,
-    /// What was there.
+    /// Description of the actual value.
     pub found: String,
 }
 
 impl Mismatch {
-    /// Makes a mismatch.
+    /// Creates a mismatch.
     pub fn new(expected: impl Into<String>, found: impl Into<String>) -> Self {
         Self {
             expected: expected.into(),
@@ -30,13 +30,13 @@ impl Mismatch {
         }
     }
 
-    /// Says it as `expected ..., found ...`.
+    /// Formats as `expected ..., found ...`.
     pub fn describe(&self) -> String {
         format!("expected {}, found {}", self.expected, self.found)
     }
 }
 
-/// Shows a value in a message: numbers and short text as they are, everything else by its type.
+/// Formats a value for a message: numbers and short text verbatim, everything else by type name.
 pub fn show(raw: &RawValue) -> String {
     match raw {
         RawValue::Int(value) => format!("integer {value}"),
@@ -47,7 +47,7 @@ pub fn show(raw: &RawValue) -> String {
     }
 }
 
-/// Turns a raw value into a scalar of a type; `null` is the caller's business and does not fit.
+/// Coerces a raw value to a scalar. `null` is a mismatch: the caller must handle it first.
 pub fn scalar(kind: ScalarType, raw: &RawValue) -> Result<Value, Mismatch> {
     let value = match (kind, raw) {
         (ScalarType::String, RawValue::String(text)) => Some(Value::String(text.clone())),
@@ -69,7 +69,7 @@ pub fn scalar(kind: ScalarType, raw: &RawValue) -> Result<Value, Mismatch> {
     })
 }
 
-/// Integer of a type that a float stands for.
+/// Converts a float to an integer of `kind`, if that is exact.
 fn integer(kind: ScalarType, float: f64) -> Option<Value> {
     let integer = RawValue::integer_of(float)?;
     match kind {
@@ -78,7 +78,7 @@ fn integer(kind: ScalarType, float: f64) -> Option<Value> {
     }
 }
 
-/// Shows a float where a value of a type was expected, and what is wrong with a whole one.
+/// Formats a rejected float, with advice if it is a whole number too large to be exact.
 fn show_float(kind: ScalarType, float: f64) -> String {
     let is_integer = matches!(kind, ScalarType::Int | ScalarType::Uint);
     match is_integer && float.fract() == 0.0 && RawValue::integer_of(float).is_none() {
@@ -89,7 +89,7 @@ fn show_float(kind: ScalarType, float: f64) -> String {
     }
 }
 
-/// Turns one number of a flat list into a scalar of a type; `integers` says how the list was written.
+/// Coerces one number of a flat list to a scalar; `integers` is true if the list had only integer literals.
 pub fn number(kind: ScalarType, number: f64, integers: bool) -> Result<Value, Mismatch> {
     let value = match kind {
         ScalarType::Int | ScalarType::Uint => integer(kind, number),
@@ -105,10 +105,9 @@ pub fn number(kind: ScalarType, number: f64, integers: bool) -> Result<Value, Mi
     })
 }
 
-/// Feeds the elements of a list, each as a scalar of a type, to `push`.
+/// Coerces each element of a list and passes it to `push`.
 ///
-/// Errors: what `fail` makes of the mismatch, if it is no list or of the first element that does not fit;
-/// what `push` returns.
+/// Errors: the mismatch, mapped by `fail`, for a non-list or the first invalid element; any error from `push`.
 pub fn elements<E>(
     element: ScalarType,
     raw: &RawValue,
@@ -138,7 +137,7 @@ pub fn list_len(raw: &RawValue) -> Option<usize> {
     }
 }
 
-/// The type a scalar has when nothing declares one: integers are signed. `None` for null, lists, objects.
+/// Infers the type of an undeclared scalar; integers are signed. `None` for null, lists and objects.
 pub fn infer_scalar(raw: &RawValue) -> Option<ScalarType> {
     match raw {
         RawValue::Bool(_) => Some(ScalarType::Bool),
@@ -151,8 +150,8 @@ pub fn infer_scalar(raw: &RawValue) -> Option<ScalarType> {
 
 /// Decodes a vector: numbers, or base64 text (padded or not) of little-endian f32, into `out`, which is cleared first.
 ///
-/// Errors: a mismatch for anything else, bytes that are no whole f32s, numbers that are not finite as
-/// f32, or an empty vector.
+/// Errors: a mismatch for anything else, a byte length not divisible by 4, numbers that are not finite as f32, or an
+/// empty vector.
 pub fn vector(raw: &RawValue, out: &mut Vec<f32>) -> Result<(), Mismatch> {
     const EXPECTED: &str = "numbers or base64 of little-endian f32";
     out.clear();
@@ -197,10 +196,9 @@ pub fn vector(raw: &RawValue, out: &mut Vec<f32>) -> Result<(), Mismatch> {
     }
 }
 
-/// Decodes a vector that is to be stored in a width, as `vector` does; the numbers are not rounded yet.
+/// Like `vector`, but also validates against the element type. Does not round.
 ///
-/// Errors: as `vector`; a mismatch for a number that the width does not hold: beyond 16-bit floats once
-/// rounded, or no whole number of 8 bits.
+/// Errors: as `vector`; a mismatch for a number that overflows f16 after rounding, or is not an integer in the i8 range.
 pub fn vector_of(
     element: VectorElement,
     raw: &RawValue,
@@ -215,7 +213,7 @@ pub fn vector_of(
     let refused = |found: &dyn std::fmt::Display, at: usize| {
         Err(Mismatch::new(expected, format!("{found} at position {at}")))
     };
-    // Before what is next to a whole number became one as f32.
+    // Check the f64 input: conversion to f32 may round a fraction to an integer.
     if let (VectorElement::I8, RawValue::Numbers { values, .. }) = (element, raw)
         && let Some((at, number)) = values
             .iter()
@@ -231,7 +229,7 @@ pub fn vector_of(
     }
 }
 
-/// Decodes little-endian f32s straight into `out`. Errors: what was found instead.
+/// Decodes little-endian f32s straight into `out`. Errors: a description of the invalid input.
 fn decode_base64(text: &[u8], out: &mut Vec<f32>) -> Result<(), String> {
     let form = match text.len() % 4 {
         0 => base64_simd::STANDARD,
@@ -272,9 +270,9 @@ pub fn bytes(raw: &RawValue) -> Result<Vec<u8>, Mismatch> {
     decoded.map_err(|_| Mismatch::new(EXPECTED, describe_base64(text.as_bytes())))
 }
 
-/// Turns an object of numbers into the entries of a sparse vector to be stored, as `sparse_query` does.
+/// Like `sparse_query`, but for a sparse vector that will be stored.
 ///
-/// Errors: as of that; a mismatch for a weight that rounds to no finite 16-bit float.
+/// Errors: as `sparse_query`; a mismatch for a weight that overflows f16.
 pub fn sparse(raw: &RawValue) -> Result<Vec<(Arc<str>, f32)>, Mismatch> {
     let entries = sparse_query(raw)?;
     match entries
@@ -289,10 +287,9 @@ pub fn sparse(raw: &RawValue) -> Result<Vec<(Arc<str>, f32)>, Mismatch> {
     }
 }
 
-/// Turns an object of numbers into the entries of a sparse vector, ascending by name, weights rounded as f32.
+/// Converts an object of numbers to sparse vector entries, sorted by name, with weights rounded to f32.
 ///
-/// Errors: a mismatch for anything else, more entries than allowed, a name twice, or a weight that is not
-/// finite as f32.
+/// Errors: a mismatch for anything else, too many entries, a duplicate name, or a weight that is not finite as f32.
 pub fn sparse_query(raw: &RawValue) -> Result<Vec<(Arc<str>, f32)>, Mismatch> {
     const EXPECTED: &str = "an object of numbers, such as {\"word\": 0.5}";
     let RawValue::Object(entries) = raw else {
@@ -334,7 +331,7 @@ fn clip(name: &str) -> String {
     name.chars().take(64).collect()
 }
 
-/// Says where base64 text is broken, which the fast decoder does not.
+/// Describes invalid base64 with the error's offset, which the fast decoder does not report.
 fn describe_base64(text: &[u8]) -> String {
     match STANDARD.decode(text) {
         Err(error) => format!("text with {error}"),
@@ -342,8 +339,7 @@ fn describe_base64(text: &[u8]) -> String {
     }
 }
 
-/// Turns a raw id into one of a kind, or of the kind it looks like where none is known: integers are
-/// `uint`, text is `string`. Errors: `InvalidRequest`.
+/// Coerces a raw id to `kind`. Without a kind, integers are inferred as `uint` and text as `string`. Errors: `InvalidRequest`.
 pub fn doc_id(kind: Option<IdKind>, raw: &RawValue) -> Result<DocId> {
     let kind = match (kind, raw) {
         (Some(kind), _) => kind,
@@ -379,7 +375,7 @@ pub fn doc_id(kind: Option<IdKind>, raw: &RawValue) -> Result<DocId> {
 }
 
 /// Parses ISO 8601 text: the date is mandatory, time (`T` or a space before it) and zone are optional;
-/// without a zone it is UTC. Finer than a millisecond is cut off.
+/// without a zone it is UTC. Truncates to milliseconds.
 pub fn datetime(text: &str) -> Option<Timestamp> {
     let (date, rest) = text.split_at_checked(10)?;
     let &[y1, y2, y3, y4, b'-', m1, m2, b'-', d1, d2] = date.as_bytes() else {

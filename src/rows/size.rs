@@ -1,4 +1,4 @@
-//! What rows weigh: logically, as clients are told, and in memory, as budgets count.
+//! Row sizes: logical bytes, as reported to clients, and memory, as charged to budgets.
 
 use arrow::array::{Array, ArrayData, ArrayRef, AsArray, RecordBatch};
 use arrow::datatypes::DataType;
@@ -7,11 +7,12 @@ use super::layout;
 use crate::types::AttrId;
 
 /// Sums the logical bytes of all values, ids included: 8 for numbers and datetimes, 16 for uuids, 1 for
-/// booleans, 4, 2 or 1 per vector dimension, 2 and its name for each of a sparse one, the length of text, as UTF-8, and of bytes; nulls weigh nothing.
+/// booleans, 4, 2 or 1 per vector dimension, 2 plus the name per sparse entry, the byte length of text and binary values,
+/// 0 for nulls.
 pub fn logical_bytes(batch: &RecordBatch) -> u64 {
     let bytes = |column: &ArrayRef| range_bytes(column.as_ref(), 0, column.len());
     let all: u64 = batch.columns().iter().map(bytes).sum();
-    // What no client wrote weighs nothing.
+    // The hidden sequence column does not count.
     all - layout::column(batch, AttrId::SEQ).map_or(0, bytes)
 }
 
@@ -24,13 +25,12 @@ pub fn row_bytes(batch: &RecordBatch, row: usize) -> u64 {
         .sum()
 }
 
-/// Sums the bytes of memory that the rows of a batch take: of what it shares with others, such as the chunks that one large batch was cut
-/// into, its own part.
+/// Memory used by a batch's rows. For shared buffers, as in chunks sliced from one large batch, only its own slice counts.
 pub fn memory_bytes(batch: &RecordBatch) -> usize {
     let columns = batch.columns().iter();
     let bytes = columns.map(|column| {
         let part = column.to_data().get_slice_memory_size();
-        // Only of types that no column has.
+        // The fallback applies only to types that no column uses.
         size_of::<ArrayData>() + part.unwrap_or_else(|_| column.get_buffer_memory_size())
     });
     bytes.sum()

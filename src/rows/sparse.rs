@@ -12,18 +12,18 @@ use half::f16;
 
 use crate::error::{Error, Result};
 
-/// One entry: the name of a dimension and its weight.
+/// A dimension's name and weight.
 pub type Entry = (Arc<str>, f32);
 
-/// The names of the parts of a map: all entries, the key of one, its value.
+/// Field names of an Arrow map: entries, key and value.
 pub type MapNames = [&'static str; 3];
 
-/// As rows name them.
+/// The field names in the row layout.
 pub const NAMES: MapNames = ["entries", "keys", "values"];
 
 static DATA_TYPE: LazyLock<DataType> = LazyLock::new(|| map_type(NAMES));
 
-/// The Arrow type of a column of sparse vectors whose parts have these names.
+/// The Arrow type of a sparse vector column with the given field names.
 pub fn map_type([entries, key, value]: MapNames) -> DataType {
     let parts = Fields::from(vec![
         Field::new(key, DataType::Utf8, false),
@@ -33,13 +33,12 @@ pub fn map_type([entries, key, value]: MapNames) -> DataType {
     DataType::Map(Arc::new(entries), false)
 }
 
-/// The Arrow type of a column of sparse vectors in the layout of rows.
+/// The Arrow type of a sparse vector column in the row layout.
 pub fn data_type() -> DataType {
     DATA_TYPE.clone()
 }
 
-/// The same column under a map's field whose parts have other names. Values are shared, not copied; `None` if
-/// the column is of another type.
+/// Renames a map column's fields to match `entries`, without copying values; `None` on a type mismatch.
 pub fn renamed(column: &dyn Array, entries: &FieldRef) -> Option<ArrayRef> {
     let map = column.as_map_opt()?;
     let DataType::Struct(parts) = entries.data_type() else {
@@ -86,8 +85,8 @@ impl<'a> SparseColumn<'a> {
 }
 
 impl SparseColumn<'_> {
-    /// The dot product of a row's sparse vector with a query, ascending by name as it is; in `f64`, so that the
-    /// sum of what both may hold stays finite. Panics if `row` is out of range.
+    /// The dot product of a row's sparse vector with a query, which must also be sorted by name. Uses `f64` so that the
+    /// sum cannot overflow. Panics if `row` is out of range.
     pub fn dot(self, row: usize, query: &[Entry]) -> f64 {
         let mut query = query.iter().peekable();
         let mut sum = 0.0;
@@ -111,7 +110,7 @@ pub struct SparseBuilder {
 }
 
 impl SparseBuilder {
-    /// Makes an empty column with room for `rows`.
+    /// Creates an empty column with capacity for `rows`.
     pub fn new(rows: usize) -> Self {
         Self {
             dims: StringBuilder::new(),
@@ -121,9 +120,9 @@ impl SparseBuilder {
         }
     }
 
-    /// Adds a sparse vector: entries ascending by name, each once, weights that 16-bit floats hold.
+    /// Adds a sparse vector. Names must be sorted and unique, and weights must fit in f16.
     ///
-    /// Errors: `TooLarge` if the column would pass 2 GiB.
+    /// Errors: `TooLarge` if the column would exceed 2 GiB.
     pub fn push(&mut self, entries: &[Entry]) -> Result<()> {
         for (dim, weight) in entries {
             super::build::push_text(&mut self.dims, dim)?;

@@ -1,5 +1,4 @@
-//! A sum over rows that does not depend on their order or on where they lie: two sets of documents with the same sum are
-//! the same, but for chance.
+//! A row checksum independent of order and storage location: document sets with equal sums are equal, barring hash collisions.
 
 use xxhash_rust::xxh3::Xxh3;
 
@@ -8,7 +7,7 @@ use arrow::array::RecordBatch;
 use super::{id_at, id_column, value_at};
 use crate::types::{AttrId, DocId, Value};
 
-/// How many rows, and the sum of a 128-bit hash of each: of its id and of the attributes that it has a value of.
+/// A row count and the sum of 128-bit row hashes, each over the id and the non-null attributes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct RowSum {
     /// Rows.
@@ -18,7 +17,7 @@ pub struct RowSum {
 }
 
 impl RowSum {
-    /// Adds a row of a batch, with these attributes, ascending.
+    /// Adds one row of a batch; `attrs` must be ascending.
     pub fn add_row(&mut self, batch: &RecordBatch, attrs: &[AttrId], row: usize) {
         let mut hash = Xxh3::new();
         match id_at(id_column(batch), row) {
@@ -37,14 +36,14 @@ impl RowSum {
         self.sum = self.sum.wrapping_add(hash.digest128());
     }
 
-    /// Adds the rows of another.
+    /// Merges another checksum into this one.
     pub fn add(&mut self, more: Self) {
         self.rows += more.rows;
         self.sum = self.sum.wrapping_add(more.sum);
     }
 }
 
-/// What, how long, and the bytes: no two sequences of parts are the same bytes.
+/// Hashes tag, length and bytes, so that the encoding is unambiguous.
 fn part(hash: &mut Xxh3, what: u8, bytes: &[u8]) {
     hash.update(&[what]);
     hash.update(&(bytes.len() as u64).to_le_bytes());

@@ -1,7 +1,6 @@
-//! Dense vectors in the width they are stored in, written and read as f32.
+//! Dense vector columns, stored as f32, f16 or i8 and accessed as f32.
 //!
-//! f16 rounds to the nearest, ties to even; i8 holds whole numbers only. Both give back as f32 exactly what
-//! they hold.
+//! f16 rounds to nearest, ties to even; i8 accepts only integers. Both convert back to f32 exactly.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -19,7 +18,7 @@ use super::layout;
 use crate::error::{Error, Result};
 use crate::types::VectorElement;
 
-/// Whether a width holds a finite number: f16 after rounding, i8 as it is.
+/// Whether the element type can represent a finite number: f16 after rounding, i8 exactly.
 pub fn holds(element: VectorElement, number: f32) -> bool {
     match element {
         VectorElement::F32 => true,
@@ -28,7 +27,7 @@ pub fn holds(element: VectorElement, number: f32) -> bool {
     }
 }
 
-/// Adds the numbers that little-endian bytes of a width hold; a rest of less than one number is left out.
+/// Decodes little-endian elements and appends them to `out`; ignores a trailing partial element.
 pub fn decode(element: VectorElement, bytes: &[u8], out: &mut Vec<f32>) {
     match element {
         VectorElement::F32 => {
@@ -36,7 +35,7 @@ pub fn decode(element: VectorElement, bytes: &[u8], out: &mut Vec<f32>) {
             out.extend(values.iter().map(|value| f32::from_le_bytes(*value)));
         }
         VectorElement::F16 => {
-            // In blocks, since many are converted at once.
+            // Work in blocks to use the bulk conversion.
             let (values, _) = bytes.as_chunks::<2>();
             let mut block = [f16::ZERO; 256];
             for values in values.chunks(block.len()) {
@@ -58,7 +57,7 @@ fn widen(values: &[f16], out: &mut Vec<f32>) {
     }
 }
 
-/// A column of vectors, row after row. Rows without a vector hold zeros here: ask `vector_nulls`.
+/// A vector column in row-major order. Null rows hold zeros; see `vector_nulls`.
 #[derive(Debug, Clone, Copy)]
 pub struct VectorColumn<'a> {
     values: Values<'a>,
@@ -93,7 +92,7 @@ impl<'a> VectorColumn<'a> {
         Some(Self { values, dims, rows })
     }
 
-    /// Numbers of a vector.
+    /// Number of dimensions.
     pub fn dims(&self) -> usize {
         self.dims
     }
@@ -108,7 +107,7 @@ impl<'a> VectorColumn<'a> {
         self.rows == 0
     }
 
-    /// The width of its numbers.
+    /// The element type.
     pub fn element(&self) -> VectorElement {
         match self.values {
             Values::F32(_) => VectorElement::F32,
@@ -117,7 +116,7 @@ impl<'a> VectorColumn<'a> {
         }
     }
 
-    /// The vectors of some rows, one after the other; converted into `scratch` where they are no f32.
+    /// The vectors in a row range, concatenated; converted into `scratch` unless stored as f32.
     /// Empty if a row is out of range.
     pub fn rows<'s>(&self, rows: Range<usize>, scratch: &'s mut Vec<f32>) -> &'s [f32]
     where
@@ -136,7 +135,7 @@ impl<'a> VectorColumn<'a> {
         scratch
     }
 
-    /// Writes the vector of a row; nothing where the row is out of range, or `out` has other dimensions.
+    /// Copies a row's vector into `out`; does nothing if the row is out of range or `out` has the wrong length.
     pub fn read(&self, row: usize, out: &mut [f32]) {
         if row >= self.rows || out.len() != self.dims {
             return;
@@ -153,14 +152,13 @@ impl<'a> VectorColumn<'a> {
         }
     }
 
-    /// All vectors, one after the other.
+    /// All vectors, concatenated.
     pub fn to_f32(&self) -> Vec<f32> {
         let mut scratch = Vec::new();
         self.rows(0..self.rows, &mut scratch).to_vec()
     }
 
-    /// The vectors of some rows as they are stored: little-endian, one after the other. Empty if a row is
-    /// out of range.
+    /// The stored little-endian bytes of a row range. Empty if a row is out of range.
     pub fn bytes(&self, rows: Range<usize>) -> Cow<'a, [u8]> {
         let range = self.range(rows);
         match self.values {
@@ -213,10 +211,10 @@ enum Buffer {
 }
 
 impl VectorBuilder {
-    /// Makes an empty column with room for `rows`.
+    /// Creates an empty column with capacity for `rows`.
     pub fn new(dims: u32, element: VectorElement, rows: usize) -> Self {
         let dims = dims as usize;
-        // Room is bounded: a schema may be wider than what the rows bring.
+        // Cap the preallocation: the schema may declare far more data than the rows contain.
         let room = rows.saturating_mul(dims).min(1 << 24);
         Self {
             dims,
@@ -229,16 +227,16 @@ impl VectorBuilder {
         }
     }
 
-    /// Makes a column of rows without a vector.
+    /// Creates an all-null column.
     pub(super) fn nulls(dims: u32, element: VectorElement, rows: usize) -> Result<ArrayRef> {
         let mut builder = Self::new(dims, element, rows);
         (0..rows).for_each(|_| builder.push_null());
         builder.finish()
     }
 
-    /// Makes a column of the little-endian bytes of vectors that follow one another.
+    /// Builds a column from concatenated little-endian vectors.
     ///
-    /// Errors: `Internal` if the bytes are no whole vectors.
+    /// Errors: `Internal` if the length is not a multiple of the vector size.
     pub fn of_bytes(dims: u32, element: VectorElement, bytes: &[u8]) -> Result<ArrayRef> {
         let mut builder = Self::new(dims, element, 0);
         let row_bytes = builder.dims.saturating_mul(element.bytes());
@@ -267,7 +265,7 @@ impl VectorBuilder {
         builder.finish()
     }
 
-    /// Adds a vector. Errors: `Internal` if it has other dimensions, or a number that the width does not hold.
+    /// Adds a vector. Errors: `Internal` for wrong dimensions, or a number that the element type cannot represent.
     pub fn push(&mut self, vector: &[f32]) -> Result<()> {
         if vector.len() != self.dims {
             return Err(Error::internal(format!(
@@ -296,7 +294,7 @@ impl VectorBuilder {
                     room.convert_from_f32_slice(vector);
                 }
             }
-            // Whole and in range, as just seen.
+            // Checked above to be integers in range.
             Buffer::I8(values) => values.extend(vector.iter().map(|number| *number as i8)),
         }
         self.nulls.append_non_null();
@@ -332,9 +330,9 @@ impl VectorBuilder {
 mod tests {
     use super::*;
 
-    /// By definition: the nearest of all finite f16, ties to the even one.
+    /// Reference rounding: the nearest finite f16, ties to even.
     fn nearest(number: f32) -> Option<f32> {
-        // From here on the next power of two would be nearer, and that is infinite.
+        // These values round up to the next power of two, which overflows to infinity.
         if number.abs() >= 65_520.0 {
             return None;
         }

@@ -1,4 +1,4 @@
-//! One text after the other into tokens.
+//! The analyzer: tokenizes and normalises text.
 
 use std::fmt;
 use std::ops::Range;
@@ -16,17 +16,17 @@ use crate::types::{Analysis, Language, Tokenizer};
 /// A token of a text.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Token<'a> {
-    /// As it is compared with others.
+    /// The normalised term.
     pub text: &'a str,
-    /// Which it is of the text; those left out are counted.
+    /// Position in the token stream; removed tokens count too.
     pub position: usize,
-    /// How many positions it takes: pairs of letters overlap.
+    /// Number of positions spanned: bigrams overlap.
     pub position_length: usize,
-    /// Where it lies in the text, bytes.
+    /// Byte range in the original text.
     pub range: Range<usize>,
 }
 
-/// Cuts texts into tokens; keeps the stems it met.
+/// A reusable analyzer that caches stems.
 pub struct Analyzer {
     tokenizer: Tokenizer,
     case_sensitive: bool,
@@ -37,7 +37,7 @@ pub struct Analyzer {
 }
 
 impl Analyzer {
-    /// Makes one; what a language or a tokenizer has not is left undone, which binding refuses.
+    /// Creates an analyzer. Ignores options that the language or tokenizer does not support; binding rejects those.
     pub fn new(analysis: &Analysis) -> Self {
         let folds_case = !analysis.case_sensitive;
         let stopwords = stopwords(analysis.language).map(StopwordRemoval::ForLanguage);
@@ -62,7 +62,7 @@ impl Analyzer {
         }
     }
 
-    /// Makes one for what is asked, where a letter that has a neighbour counts only with it.
+    /// Creates a query analyzer, which emits a unigram only where there is no bigram.
     pub(super) fn of_query(analysis: &Analysis) -> Self {
         let stored = Self::new(analysis);
         let grams = match stored.grams {
@@ -72,7 +72,7 @@ impl Analyzer {
         Self { grams, ..stored }
     }
 
-    /// Hands over what the tokens of a text are compared by, in order.
+    /// Calls `each` with every term of a text, in order.
     pub fn each_token(&mut self, text: &str, each: &mut dyn FnMut(&str)) {
         self.each(text, |token| {
             each(token.text);
@@ -80,7 +80,7 @@ impl Analyzer {
         });
     }
 
-    /// Hands over the tokens of a text in order, until `each` says stop.
+    /// Calls `each` with every token of a text, in order, until it returns false.
     pub fn each(&mut self, text: &str, mut each: impl FnMut(Token<'_>) -> bool) {
         let ideographs_alone = match self.tokenizer {
             Tokenizer::PreTokenizedArray => {
@@ -148,7 +148,7 @@ impl Analyzer {
                 continue;
             }
             let (first, mut goes_on) = (next, true);
-            // What is left out keeps its place.
+            // A removed token still takes a position.
             next += 1;
             self.pipeline.analyze(part, &mut self.buffer, |token| {
                 next = next.max(first + token.position + 1);
@@ -166,12 +166,12 @@ impl Analyzer {
         }
     }
 
-    /// Hands over the tokens of a text that is not compared letter by letter as it is.
+    /// Tokenizes a text that needs the character filter.
     fn each_filtered(&mut self, text: &str, mut each: impl FnMut(Token<'_>) -> bool) {
         self.filter.read(text);
         let (filter, grams) = (&self.filter, self.grams);
         let filtered = filter.text();
-        // In place of a run the pipeline gets one word, so that it counts positions through all of the text.
+        // Replace each unspaced run with a placeholder word, so that the pipeline counts positions across the whole text.
         let parts = (0..filter.n_parts()).map(|part| match part % 2 {
             0 => &filtered[filter.part(part)],
             _ => "0",
@@ -211,8 +211,7 @@ impl fmt::Debug for Analyzer {
     }
 }
 
-/// Hands over the pairs of letters of a word of Hangul or Katakana, or any other word as it is, until `each` says stop;
-/// gives what it said last.
+/// Emits the bigrams of a Hangul or Katakana word, or any other word unchanged. Stops and returns false when `each` does.
 fn pairs(word: &str, mut each: impl FnMut(&str, usize) -> bool) -> bool {
     let is_paired =
         |letter: char| matches!(letter, '\u{ac00}'..='\u{d7a3}' | '\u{30a0}'..='\u{30ff}');
@@ -225,7 +224,7 @@ fn pairs(word: &str, mut each: impl FnMut(&str, usize) -> bool) -> bool {
     pairs.all(|(number, (start, end))| each(&word[start..end], number))
 }
 
-/// Whether the crate has a list of stop words of a language.
+/// Whether `alyze` has a stop word list for the language.
 #[cfg(test)]
 pub(super) fn has_stopwords(language: Language) -> bool {
     stopwords(language).is_some()

@@ -1,7 +1,7 @@
-//! Character filter: letters that readers take for the same become the same, before text is cut.
+//! Character filter: folds equivalent characters before tokenization.
 //!
-//! The rules of a script hold in every language, since an attribute with texts of many has one setting. Only where
-//! languages write the same letters by different rules does the setting decide.
+//! Script rules apply in every language, because a multilingual attribute has only one language setting. That setting
+//! matters only where languages treat the same letters differently.
 
 use std::ops::Range;
 
@@ -23,21 +23,21 @@ const COMBINING_CLASS: CanonicalCombiningClassMapBorrowed<'_> =
 const FRENCH_ELISIONS: &[&str] = &[
     "c", "d", "j", "l", "m", "n", "s", "t", "qu", "jusqu", "lorsqu", "puisqu", "quoiqu",
 ];
-/// The same of Italian.
+/// Italian elisions.
 const ITALIAN_ELISIONS: &[&str] = &[
     "c", "d", "l", "m", "s", "t", "v", "un", "gl", "all", "agl", "dall", "dagl", "dell", "degl",
     "nell", "negl", "sull", "sugl", "coll", "pell",
 ];
-/// Letters of the longest elision.
+/// Length of the longest elision, in letters.
 const ELISION_MAX: usize = 6;
 
-/// The digits 0 of scripts whose digits follow each other.
+/// The zero of each script with contiguous digits.
 const ZEROS: [char; 16] = [
     '\u{660}', '\u{6f0}', '\u{966}', '\u{9e6}', '\u{a66}', '\u{ae6}', '\u{b66}', '\u{be6}',
     '\u{c66}', '\u{ce6}', '\u{d66}', '\u{e50}', '\u{ed0}', '\u{f20}', '\u{1040}', '\u{17e0}',
 ];
 
-/// Replacement of a part of a text by one of another length.
+/// A replacement that changes the text's length.
 #[derive(Debug)]
 struct Edit {
     old: Range<usize>,
@@ -49,14 +49,14 @@ struct Edit {
 struct Edits(Vec<Edit>);
 
 impl Edits {
-    /// Notes that a part was replaced; where the length is the same, places are too.
+    /// Records a replacement, unless it preserves the length and therefore all offsets.
     fn add(&mut self, old: Range<usize>, new: Range<usize>) {
         if old.len() != new.len() {
             self.0.push(Edit { old, new });
         }
     }
 
-    /// Maps a range of the new text to the old one, around replacements that it touches.
+    /// Maps a range of the new text to the old text, widened to cover any replacement it overlaps.
     fn old(&self, new: Range<usize>) -> Range<usize> {
         let count = self.0.partition_point(|edit| edit.new.start <= new.start);
         let start = match self.0[..count].last() {
@@ -64,7 +64,7 @@ impl Edits {
             Some(edit) if new.start < edit.new.end => edit.old.start,
             Some(edit) => edit.old.end + (new.start - edit.new.end),
         };
-        // What was left out after a letter was part of it.
+        // Characters removed after a letter belong to that letter.
         let is_before = |edit: &Edit| {
             edit.new.start < new.end || edit.new.start == new.end && edit.new.is_empty()
         };
@@ -78,17 +78,17 @@ impl Edits {
     }
 }
 
-/// Filters one text after the other, and maps places back.
+/// A reusable character filter that maps offsets back to the original text.
 #[derive(Debug)]
 pub(super) struct CharFilter {
     language: Language,
-    /// Whether letters of one sound become one: not where case matters.
+    /// Whether letter variants are folded; off for case-sensitive analysis.
     folds: bool,
     strips_marks: bool,
     stems_arabic: bool,
-    /// ASCII characters that may not stay as they are; 0xff for none.
+    /// ASCII characters that may need rewriting; 0xff if unused.
     stops: [u8; 2],
-    /// In normal form C, where the text was not.
+    /// The NFC form of the input, if it was not already normalised.
     composed: String,
     compositions: Edits,
     text: String,
@@ -124,7 +124,7 @@ impl CharFilter {
         byte >= 0x80 || byte == self.stops[0] || byte == self.stops[1]
     }
 
-    /// Whether a letter is common and stays as it is: text of such letters is copied at once.
+    /// Whether a letter is common and never rewritten; runs of such letters are copied in bulk.
     fn passes(&self, letter: char) -> bool {
         match letter {
             '\0'..='\x7f' => !self.stops_at(letter as u8),
@@ -134,13 +134,13 @@ impl CharFilter {
         }
     }
 
-    /// Whether a text stays as it is: all ASCII mostly does.
+    /// Whether a text needs no filtering, which holds for most ASCII text.
     pub(super) fn keeps(&self, text: &str) -> bool {
         text.is_ascii()
             && (self.stops == [0xff; 2] || !text.bytes().any(|byte| self.stops_at(byte)))
     }
 
-    /// Filters a text, which the other methods tell of afterwards.
+    /// Filters a text; the other methods expose the result.
     pub(super) fn read(&mut self, text: &str) {
         self.compositions.0.clear();
         self.edits.0.clear();
@@ -156,7 +156,7 @@ impl CharFilter {
         self.composed = composed;
     }
 
-    /// How many parts the text has: each odd one is a run of letters of scripts without spaces.
+    /// Number of parts; the odd-numbered ones are runs in scripts without spaces.
     pub(super) fn n_parts(&self) -> usize {
         2 * self.runs.len() + 1
     }
@@ -176,7 +176,7 @@ impl CharFilter {
         &self.text
     }
 
-    /// Byte range, in the text that was read, of a part of the filtered one.
+    /// Maps a byte range of the filtered text to the original text.
     pub(super) fn original(&self, range: Range<usize>) -> Range<usize> {
         self.compositions.old(self.edits.old(range))
     }
@@ -204,7 +204,7 @@ impl CharFilter {
         self.text.push_str(&text[at..]);
     }
 
-    /// Takes an apostrophe, and what goes with it by the rules of the language; gives where the text goes on.
+    /// Applies the language's apostrophe rules and returns the input offset at which to resume.
     fn push_apostrophe(&mut self, at: usize, end: usize, rest: &str) -> usize {
         let new = self.text.len();
         let elisions = match self.language {
@@ -227,7 +227,7 @@ impl CharFilter {
             self.edits.add(old..end, start..start + 1);
             return end;
         }
-        // Turkish sets endings of names off by an apostrophe; a single letter before it is of a foreign name.
+        // Turkish separates a name from its suffix with an apostrophe; a single letter before it indicates a foreign name.
         if self.language == Language::Turkish && self.text[start..].chars().nth(1).is_some() {
             let ending = rest.find(|letter: char| !letter.is_alphanumeric());
             let end = end + ending.unwrap_or(rest.len());
@@ -239,7 +239,7 @@ impl CharFilter {
         end
     }
 
-    /// Takes a character as it is compared with others; the tokenizer puts it into lower case where that is all.
+    /// Appends a character in folded form; plain lowercasing is left to the tokenizer.
     fn push(&mut self, letter: char) {
         if is_invisible(letter) {
             return;
@@ -272,12 +272,12 @@ impl CharFilter {
                 return parts.for_each(|part| self.push_case_folded(part));
             }
             'Ё' | 'ё' => 'е',
-            // Points of vowels, which few write.
+            // Vowel points, which are usually omitted.
             '\u{591}'..='\u{5bd}' | '\u{5bf}' | '\u{5c1}'..='\u{5c2}' | '\u{5c4}'..='\u{5c7}' => {
                 return;
             }
             '\u{640}' | '\u{64b}'..='\u{65f}' | '\u{670}' | '\u{6d6}'..='\u{6ed}' => return,
-            // Endings that the stems of the language tell apart.
+            // Endings that the Arabic stemmer distinguishes.
             'ة' | 'ى' if self.stems_arabic => letter,
             'آ' | 'أ' | 'إ' | 'ٱ' => 'ا',
             'ة' | 'ۀ' | 'ہ' | 'ۂ' => 'ه',
@@ -296,7 +296,7 @@ impl CharFilter {
         self.text.push(folded);
     }
 
-    /// Takes a letter as the full case folding of Unicode has it.
+    /// Appends a letter with full Unicode case folding.
     fn push_case_folded(&mut self, letter: char) {
         let upper = letter.to_lowercase().flat_map(char::to_uppercase);
         upper
@@ -307,16 +307,16 @@ impl CharFilter {
             });
     }
 
-    /// Takes a mark that makes no letter of its own with the one before.
+    /// Appends or drops a combining mark that does not compose with the previous letter.
     fn push_mark(&mut self, mark: char) {
         let before = self.text.chars().next_back().filter(|_| self.folds);
         let is_dropped = match before {
-            // What lower case leaves of `İ`.
+            // The combining dot left by lowercasing `İ`.
             Some('i') => mark == '\u{307}',
-            // The iota beneath a letter is one beside it in upper case.
+            // Iota subscript becomes a full iota in upper case.
             Some(_) if mark == '\u{345}' => return self.text.push('ι'),
             Some('\u{370}'..='\u{3ff}') => true,
-            // Stress, as dictionaries tell it.
+            // Stress marks, as used in dictionaries.
             Some('\u{400}'..='\u{52f}') => matches!(mark, '\u{300}' | '\u{301}'),
             _ => false,
         };
@@ -328,7 +328,7 @@ impl CharFilter {
     fn push_unspaced(&mut self, letter: char) {
         let start = self.text.len();
         let last = self.text.chars().next_back();
-        // A voiced mark of half width is a letter of its own until it has full width.
+        // A half-width voicing mark composes only after conversion to full width.
         let voiced = last
             .filter(|_| matches!(letter, '\u{3099}' | '\u{309a}'))
             .and_then(|last| COMPOSITION.compose(last, letter));
@@ -345,7 +345,7 @@ impl CharFilter {
     }
 }
 
-/// Puts a text into normal form C, letter by letter with its marks, so that places can be told.
+/// Normalises to NFC one combining sequence at a time, so that offsets can be mapped back.
 fn compose(text: &str, composed: &mut String, edits: &mut Edits) {
     let mut letters = text.char_indices().peekable();
     while let Some((start, mut last)) = letters.next() {
@@ -359,13 +359,13 @@ fn compose(text: &str, composed: &mut String, edits: &mut Edits) {
         }
         let end = letters.peek().map_or(text.len(), |(at, _)| *at);
         let new = composed.len();
-        // A string takes whatever is written.
+        // Writing to a `String` cannot fail.
         let _ = NFC.normalize_to(&text[start..end], composed);
         edits.add(start..end, new..composed.len());
     }
 }
 
-/// Whether a character only directs how others are shown.
+/// Whether a character is an invisible formatting control.
 fn is_invisible(character: char) -> bool {
     matches!(
         character,
@@ -383,7 +383,7 @@ fn is_invisible(character: char) -> bool {
     )
 }
 
-/// Whether a letter is of a script that sets no spaces between words, or of Hangul, whose words take endings.
+/// Whether a letter belongs to a script without word spacing, or to Hangul, whose words take suffixes.
 pub(super) fn is_unspaced(letter: char) -> bool {
     match letter {
         '\0'..='\u{e00}' => false,

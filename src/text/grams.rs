@@ -1,29 +1,29 @@
-//! Pairs of letters, for scripts that set no spaces between words.
+//! Unigrams and bigrams for scripts without word spacing.
 
 use std::ops::Range;
 
-/// Part of a run that is compared as a word.
+/// An n-gram of a run, used as a term.
 pub(super) struct Gram {
-    /// Bytes of the run.
+    /// Byte range within the run.
     pub(super) range: Range<usize>,
-    /// The letter of the run that it begins with.
+    /// Index of the first letter within the run.
     pub(super) position: usize,
-    /// Letters.
+    /// Length in letters.
     pub(super) length: usize,
 }
 
-/// Words among the parts of a run.
+/// The n-grams to emit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Grams {
-    /// Letters alone.
+    /// Unigrams only.
     Letters,
-    /// Each letter, and each pair: of stored text, so that queries of one letter find it too.
+    /// Unigrams and bigrams: for indexing, so that one-letter queries match too.
     LettersAndPairs,
-    /// Pairs, or the letter if there is but one: of queries.
+    /// Bigrams, or the unigram of a one-letter run: for queries.
     Pairs,
 }
 
-/// Hands over the grams of a run in order, until `each` says stop; gives how many letters the run has, `None` if stopped.
+/// Emits the n-grams of a run in order. Returns the run's length in letters, or `None` once `each` returns false.
 pub(super) fn each_gram(
     run: &str,
     grams: Grams,
@@ -56,7 +56,7 @@ pub(super) fn each_gram(
     None
 }
 
-/// Whether a character of these scripts belongs to the letter before it.
+/// Whether a character is a combining mark in one of these scripts.
 fn is_mark(character: char) -> bool {
     matches!(
         character,

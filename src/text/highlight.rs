@@ -1,25 +1,25 @@
-//! The parts of a text that say most about a query.
+//! Highlighting: selects the fragments of a text that best match a query.
 
 use std::ops::Range;
 
 use super::analyzer::Analyzer;
 use crate::types::Analysis;
 
-/// What a text is cut into, to choose from.
+/// The unit of fragmentation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum FragmentBy {
-    /// The whole text is one.
+    /// The whole text is one fragment.
     None,
-    /// Parts between empty lines.
+    /// Paragraphs, separated by blank lines.
     Paragraph,
     /// Sentences, by the rules of Unicode (UAX #29).
     Sentence,
-    /// Words that were found.
+    /// Individual matching words.
     Word,
 }
 
 impl FragmentBy {
-    /// All of them.
+    /// All variants.
     pub const ALL: [Self; 4] = [Self::None, Self::Paragraph, Self::Sentence, Self::Word];
 
     /// The name the API uses.
@@ -33,19 +33,19 @@ impl FragmentBy {
     }
 }
 
-/// What places in a text are counted in.
+/// The unit of text offsets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum OffsetUnit {
     /// Bytes of UTF-8.
     Utf8,
-    /// Units of UTF-16, as JavaScript counts.
+    /// UTF-16 code units, as in JavaScript.
     Utf16,
-    /// Characters, as Python counts.
+    /// Code points, as in Python.
     Codepoints,
 }
 
 impl OffsetUnit {
-    /// All of them.
+    /// All variants.
     pub const ALL: [Self; 3] = [Self::Utf8, Self::Utf16, Self::Codepoints];
 
     /// The name the API uses.
@@ -66,7 +66,7 @@ impl OffsetUnit {
     }
 }
 
-/// Counts places of a text from the one before, as a text of megabytes may have a match in every word.
+/// Converts byte offsets incrementally, because a text of several megabytes may match at every word.
 struct Counter<'a> {
     text: &'a str,
     unit: OffsetUnit,
@@ -89,59 +89,59 @@ impl Counter<'_> {
     }
 }
 
-/// How fragments are chosen and told.
+/// Options for selecting and reporting fragments.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct HighlightForm {
-    /// What the text is cut into.
+    /// The unit of fragmentation.
     pub by: FragmentBy,
-    /// Most fragments of a text.
+    /// Maximum number of fragments.
     pub limit: usize,
-    /// What places are counted in; `None` where they are not told.
+    /// The offset unit; `None` omits offsets.
     pub offsets: Option<OffsetUnit>,
 }
 
-/// A part of a text that has something of the query.
+/// A text fragment with at least one match.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Fragment {
-    /// It, without white space around it.
+    /// The fragment's text, trimmed.
     pub text: String,
-    /// Where it lies, if asked for.
+    /// The offsets, if requested.
     pub place: Option<FragmentPlace>,
 }
 
-/// Where a fragment lies in a text, and what was found in it.
+/// Offsets of a fragment and its matches.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FragmentPlace {
-    /// Which of the text.
+    /// The fragment's range in the text.
     pub range: Range<usize>,
-    /// What was found, of the text too.
+    /// Ranges of the matches, also relative to the whole text.
     pub matches: Vec<Range<usize>>,
-    /// Of a list, the element that it is of.
+    /// The element index, if the attribute is a list.
     pub element: Option<usize>,
 }
 
-/// What one part of a query looks for.
+/// The terms of one query clause.
 #[derive(Debug, Clone, Copy)]
 pub struct Marked<'a> {
     /// Tokens, ascending.
     pub tokens: &'a [Box<str>],
-    /// What others begin with.
+    /// The prefix term, if any.
     pub prefix: Option<&'a str>,
 }
 
-/// A part of a text on its way.
+/// A candidate fragment.
 #[derive(Debug, Clone, Default)]
 struct Candidate {
     range: Range<usize>,
-    /// Tokens in it.
+    /// Length in tokens.
     length: u32,
     matches: Vec<Range<usize>>,
-    /// For each part of the query how often it has each token, and one with the prefix.
+    /// Term frequencies per query clause; the last entry counts prefix matches.
     counts: Vec<Vec<u32>>,
 }
 
 impl Candidate {
-    /// Adds a match with its counts; pairs of letters that overlap are one match.
+    /// Adds a match with its counts; overlapping bigrams merge into one match.
     fn add(&mut self, range: Range<usize>, counts: &[Vec<u32>]) {
         match self.matches.last_mut() {
             Some(last) if overlaps(last, &range) => last.end = last.end.max(range.end),
@@ -154,14 +154,13 @@ impl Candidate {
     }
 }
 
-/// Whether a match goes on from the one before. Tokens that lie at the same place do not.
+/// Whether a match extends the previous one. Tokens with identical ranges do not.
 fn overlaps(last: &Range<usize>, next: &Range<usize>) -> bool {
     next.start < last.end && next != last
 }
 
-/// Chooses the fragments of the texts of a row that score most, best first; those that are alike in the order of the text.
-/// `score` is told, for each part of a query, how often a fragment has each of its tokens and last the prefix, and how many
-/// tokens it has.
+/// Returns the top-scoring fragments of a row's texts, best first, with ties in text order. `score` receives a fragment's
+/// term frequencies per query clause (the prefix last) and its length in tokens.
 pub fn highlight(
     analysis: &Analysis,
     texts: &[&str],
@@ -190,7 +189,7 @@ pub fn highlight(
             (score(&one.counts, one.length), &text[one.range], place)
         }));
     }
-    // Stable: in the order of the text where scores are equal.
+    // The sort is stable, so ties stay in text order.
     scored.sort_by(|(a, ..), (b, ..)| b.total_cmp(a));
     scored.truncate(form.limit);
     let told = |(_, text, place): (f64, &str, _)| Fragment {
@@ -200,7 +199,7 @@ pub fn highlight(
     scored.into_iter().map(told).collect()
 }
 
-/// The parts of one text, and what each has of the query.
+/// Splits a text into candidate fragments and collects their matches.
 fn candidates(
     analyzer: &mut Analyzer,
     text: &str,
@@ -268,7 +267,7 @@ fn candidates(
             return false;
         };
         part.length += 1;
-        // A match that reaches into the next part is none of either.
+        // A match that spans two fragments counts for neither.
         if is_match && token.range.end <= part.range.end {
             part.add(token.range, &counts);
         }
@@ -277,7 +276,7 @@ fn candidates(
     parts
 }
 
-/// Where the parts of a text lie, without white space around them; none of words, which are found later.
+/// The trimmed byte ranges of a text's fragments; empty for word fragments, which are found during tokenization.
 fn parts(text: &str, by: FragmentBy) -> Vec<Range<usize>> {
     let mut ends = Vec::new();
     match by {

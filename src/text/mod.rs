@@ -1,9 +1,9 @@
-//! Text to tokens, by the settings of an attribute; the same for what is stored and for what is asked.
+//! Text analysis according to an attribute's settings, shared by indexing and queries.
 //!
-//! Letters are brought into one form by `char_filter.rs` before `analyzer.rs` cuts; `grams.rs` cuts scripts without spaces.
+//! `char_filter.rs` normalises characters, `analyzer.rs` tokenizes, and `grams.rs` handles scripts without spaces.
 //!
-//! Must not know: where tokens are kept, what they score. The rules of languages and of Unicode are those of the crate
-//! `alyze`; whoever updates it compares the tokens of `tests.rs`, and raises `ANALYSIS_RULES` where one differs.
+//! Must not know: index storage, scoring. Language and Unicode rules come from the `alyze` crate; when upgrading it,
+//! compare the tokens in `tests.rs` and increment `ANALYSIS_RULES` if any differ.
 
 mod analyzer;
 mod char_filter;

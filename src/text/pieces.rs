@@ -1,12 +1,12 @@
-//! The older ways to cut: at everything but letters and digits.
+//! The legacy tokenizers, which split on non-alphanumeric characters.
 
 use std::ops::Range;
 
-/// A part of a text between two cuts.
+/// A span between two split points.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Piece {
     pub(super) range: Range<usize>,
-    /// Whether it is a token as it is: an emoji, or has ideographs.
+    /// Whether the span bypasses the pipeline: it is an emoji or contains ideographs.
     pub(super) is_whole: bool,
 }
 
@@ -32,7 +32,7 @@ fn kind(character: char) -> Kind {
     }
 }
 
-/// Cuts a text; `ideographs_alone` cuts around each ideograph, `emoji` makes each emoji a piece.
+/// Splits a text; `ideographs_alone` makes each ideograph a piece, and `emoji` each emoji.
 pub(super) fn of(
     text: &str,
     ideographs_alone: bool,

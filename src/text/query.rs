@@ -1,4 +1,4 @@
-//! What a query asks of text, in tokens.
+//! Tokenization of full-text queries.
 
 use super::analyzer::Analyzer;
 use super::char_filter::is_unspaced;
@@ -8,19 +8,19 @@ use crate::types::{Analysis, Tokenizer, limits};
 /// The tokens of a query.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Asked {
-    /// In order, each with its position, counted from the first.
+    /// The tokens in order, with positions relative to the first.
     pub tokens: Vec<(usize, Box<str>)>,
-    /// What the last one begins with, where it is a prefix; it is none of `tokens`.
+    /// The last token, if it is matched as a prefix; not included in `tokens`.
     pub prefix: Option<(usize, Box<str>)>,
 }
 
 impl Asked {
-    /// Whether nothing is asked for.
+    /// Whether the query has neither tokens nor a prefix.
     pub fn is_empty(&self) -> bool {
         self.tokens.is_empty() && self.prefix.is_none()
     }
 
-    /// Each token once, ascending, and how often it is there.
+    /// The distinct tokens in ascending order, with their frequencies.
     pub fn counts(&self) -> Vec<(Box<str>, u32)> {
         let mut all: Vec<&Box<str>> = self.tokens.iter().map(|(_, token)| token).collect();
         all.sort_unstable();
@@ -35,16 +35,16 @@ impl Asked {
     }
 }
 
-/// Why an operand is no query of text.
+/// The reason an operand is not a valid text query.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NoQuery {
-    /// It is not of this type.
+    /// Wrong type; holds the expected one.
     Type(&'static str),
-    /// It has so many characters, more than [`limits::TEXT_QUERY_CHARS_MAX`].
+    /// Longer than [`limits::TEXT_QUERY_CHARS_MAX`]; holds the length in characters.
     Length(usize),
 }
 
-/// Reads what an operand asks of text: one text, or a list of them. Errors: why it asks nothing.
+/// Tokenizes an operand: a string or a list of strings. Errors: wrong type or too long.
 pub fn parse(
     analysis: &Analysis,
     value: &RawValue,
@@ -78,10 +78,9 @@ fn text_of(value: &RawValue) -> Option<&str> {
     }
 }
 
-/// Cuts the texts of a query as stored texts are cut.
+/// Tokenizes query strings with the analysis used for indexing.
 ///
-/// With `last_as_prefix` the last word is taken as it was typed, neither stemmed nor left out: only its letters' case and
-/// marks are those of stored tokens.
+/// With `last_as_prefix`, the last word skips stemming and stop word removal; only case and diacritics are folded.
 pub(super) fn asked(analysis: &Analysis, texts: &[&str], last_as_prefix: bool) -> Asked {
     let all = |analysis: &Analysis| {
         let mut analyzer = Analyzer::of_query(analysis);
@@ -94,7 +93,7 @@ pub(super) fn asked(analysis: &Analysis, texts: &[&str], last_as_prefix: bool) -
                 tokens.push((base + token.position, token.text.into()));
                 true
             });
-            // A text of which nothing is left has its place, as an element of a list has.
+            // An element of a pre-tokenized list takes a position even if it yields no token.
             base = next.max(base + usize::from(analysis.tokenizer == Tokenizer::PreTokenizedArray));
         }
         tokens
@@ -107,7 +106,7 @@ pub(super) fn asked(analysis: &Analysis, texts: &[&str], last_as_prefix: bool) -
             remove_stopwords: false,
             ..*analysis
         };
-        // Letters of a script without spaces are looked for as they are, whatever comes after them.
+        // N-grams of a script without spaces already match inside longer words and need no prefix search.
         let is_whole = |(_, token): &(usize, Box<str>)| {
             analysis.tokenizer == Tokenizer::MultilingualV1
                 && token.chars().next().is_some_and(is_unspaced)

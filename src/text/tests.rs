@@ -255,7 +255,7 @@ fn words_are_found_however_they_are_written() {
                 );
             }
         }
-        // Where case matters, words are as they were written.
+        // Case-sensitive analysis leaves words unchanged.
         let exact = Analysis {
             case_sensitive: true,
             ..multilingual(language)
@@ -319,7 +319,7 @@ fn composed_and_decomposed_texts_are_cut_alike_in_every_script() {
             };
             let found = tokens(&analysis, text);
             assert_eq!(tokens(&analysis, decomposed), found, "{text}: {analysis:?}");
-            // Each token lies where the same letters do.
+            // Each token's range covers the same letters.
             let mut places = [text, decomposed].map(|text| {
                 let mut words = Vec::new();
                 Analyzer::new(&analysis).each(text, |token| {
@@ -382,7 +382,7 @@ fn plain_text_is_cut_as_by_word_v4() {
     }
 }
 
-/// Tokens with their positions and what they stand for in the text.
+/// Tokens with their positions and source text.
 fn placed(analysis: &Analysis, text: &str) -> Vec<(usize, String, String)> {
     let mut found = Vec::new();
     Analyzer::new(analysis).each(text, |token| {
@@ -489,7 +489,7 @@ fn tokens_lie_at_the_whole_of_what_was_written() {
 
 #[test]
 fn text_index_of_tokens_is_the_same_for_ever() {
-    // Stored indexes have these tokens: another is another tokenizer, or needs new `ANALYSIS_RULES`.
+    // Stored indexes contain these tokens: any change needs a new tokenizer or a new `ANALYSIS_RULES`.
     let text = "L’ÉCOLE d’İzmir: ΟΔΟΣ, Ёлка, Straße, ﬁn ２４ أحمد 東京タワー 학교에서 ไทย 👍\u{1f3fd} ½ x²";
     let expected = [
         "école", "izmir", "οδοσ", "елка", "strasse", "fin", "24", "احمد", "東", "東京", "京",

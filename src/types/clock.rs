@@ -1,4 +1,4 @@
-//! Time and randomness as arguments: the traits only; `runtime::clock` implements them.
+//! Traits for injecting time and randomness; `runtime::clock` implements them.
 
 use serde::{Deserialize, Serialize};
 
@@ -19,11 +19,11 @@ impl Timestamp {
     }
 }
 
-/// Where time comes from. Wall time is for people, monotonic time for decisions.
+/// A time source. Wall time is for display, monotonic time for decisions.
 pub trait Clock: Send + Sync + std::fmt::Debug {
     /// Wall-clock time of this node.
     fn now(&self) -> Timestamp;
-    /// Milliseconds that never run backwards, from an arbitrary start.
+    /// Monotonic milliseconds since an arbitrary origin.
     fn monotonic_ms(&self) -> u64;
     /// The same in microseconds, for metrics.
     fn monotonic_us(&self) -> u64 {
@@ -35,7 +35,7 @@ pub trait Clock: Send + Sync + std::fmt::Debug {
     }
 }
 
-/// Where nonces, uuids and jitter come from.
+/// A source of randomness for nonces, uuids and jitter.
 pub trait Entropy: Send + Sync + std::fmt::Debug {
     /// 128 fresh random bits.
     fn next_u128(&self) -> u128;

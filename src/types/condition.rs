@@ -1,4 +1,4 @@
-//! Conditions of writes: filters on the current document that may name values of the new one.
+//! Write conditions: filters on the current document that may reference values of the new one.
 
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -7,12 +7,12 @@ use super::document::RawValue;
 use super::filter::Filter;
 use crate::error::Result;
 
-/// A condition that an upsert, a patch or a delete is under, asked of the current document of its id.
+/// The condition of an upsert, patch or delete, evaluated against the current document with the same id.
 #[derive(Debug, Clone)]
 pub enum Condition {
     /// The same filter for every document.
     Fixed(Filter),
-    /// A filter with places for values of the new document.
+    /// A filter with placeholders for values of the new document.
     Referring(Arc<dyn Template>),
 }
 
@@ -22,13 +22,13 @@ impl From<Filter> for Condition {
     }
 }
 
-/// A filter with places that are filled from a new document.
+/// A filter with placeholders that are filled from a new document.
 pub trait Template: Debug + Send + Sync {
-    /// The attributes whose values it takes, `id` perhaps among them.
+    /// The referenced attributes, possibly including `id`.
     fn references(&self) -> &[String];
 
-    /// The filter for one new document; `new` gives its values, null for those it has not.
+    /// Instantiates the filter for one new document; `new` returns its values, or null for missing ones.
     ///
-    /// Errors: `Malformed` or `InvalidRequest` where a value cannot stand in its place.
+    /// Errors: `Malformed` or `InvalidRequest` if a value is invalid for its placeholder.
     fn filter(&self, new: &dyn Fn(&str) -> RawValue) -> Result<Filter>;
 }

@@ -1,4 +1,4 @@
-//! A write as a client means it, before a schema has been asked: parsed, not yet bound.
+//! Write requests: parsed, but not yet bound to a schema.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use super::condition::Condition;
 use super::filter::Filter;
 use super::{AttributeType, DistanceMetric, FullTextChange, IdKind};
 
-/// A value as it arrived: JSON's types, with number lists kept flat because most of them are vectors.
+/// An untyped request value: JSON's types, with number lists kept flat because most of them are vectors.
 #[derive(Debug, Clone, PartialEq)]
 pub enum RawValue {
     /// `null`.
@@ -31,21 +31,21 @@ pub enum RawValue {
     },
     /// Any other list.
     Array(Vec<RawValue>),
-    /// An object, in the order it came; only sparse vectors use it. Of more entries than one has, one more.
+    /// An object, in input order; only sparse vectors use it. An oversized one is truncated to their entry limit plus one.
     Object(Vec<(Arc<str>, RawValue)>),
 }
 
-/// 2^53, the first float that may stand for another whole number than the one written.
+/// 2^53, from which f64 no longer distinguishes consecutive integers.
 const FLOAT_EXACT_BELOW: f64 = 9_007_199_254_740_992.0;
 
 impl RawValue {
-    /// Integer that a float stands for: `12.0` is 12. `None` for a fraction, and from 2^53 on, where digits are lost.
+    /// Converts a whole float to an integer: `12.0` is 12. `None` for a fraction, and from 2^53 on, where precision is lost.
     pub fn integer_of(float: f64) -> Option<i64> {
         let whole = float.fract() == 0.0 && float.abs() < FLOAT_EXACT_BELOW;
         whole.then_some(float as i64)
     }
 
-    /// What it is, for messages.
+    /// The type name, for messages.
     pub fn type_name(&self) -> &'static str {
         match self {
             Self::Null => "null",
@@ -59,8 +59,7 @@ impl RawValue {
     }
 }
 
-/// One document of an upsert or a patch: its id and its attributes in the order they came, `null` ones
-/// included.
+/// A document in an upsert or patch: its id and its attributes in input order, including nulls.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Document {
     /// The id as sent: `Int`, `Uint` or `String`.
@@ -69,22 +68,22 @@ pub struct Document {
     pub attributes: Vec<(Arc<str>, RawValue)>,
 }
 
-/// What a request says about one attribute's schema.
+/// An attribute's schema declaration in a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AttributeSpec {
-    /// Its type.
+    /// The declared type.
     pub kind: AttributeType,
-    /// `filterable`, where given.
+    /// `filterable`, if given.
     pub filterable: Option<bool>,
-    /// `regex`, where given; a type without options turns it off.
+    /// `regex`, if given; a type without options turns it off.
     pub regex: Option<bool>,
     /// `glob`, as `regex`.
     pub glob: Option<bool>,
     /// `fuzzy`, as `regex`.
     pub fuzzy: Option<bool>,
-    /// `full_text_search`, where given: what it changes, or that it ends, as a type without options has it.
+    /// `full_text_search`, if given: the options to change, or `Some(None)` to turn it off, as a type without options does.
     pub full_text: Option<Option<FullTextChange>>,
-    /// `ann.distance_metric`, where given; `ann: true` leaves it `None`.
+    /// `ann.distance_metric`, if given; `ann: true` leaves it `None`.
     pub metric: Option<DistanceMetric>,
     /// Whether `sparse_knn` is given: new sparse vectors need it.
     pub sparse_knn: bool,
@@ -113,24 +112,24 @@ pub struct SchemaSpec {
     pub id_kind: Option<IdKind>,
     /// Attributes by name.
     pub attributes: BTreeMap<String, AttributeSpec>,
-    /// Attributes that go, with all their values, before anything else of the request is looked at.
+    /// Attributes to drop with all their values, before the rest of the request is processed.
     pub drops: BTreeSet<String>,
 }
 
-/// One write request: all of it applies, or none.
+/// An atomic write request.
 #[derive(Debug, Clone, Default)]
 pub struct WriteBatch {
-    /// Documents to insert or replace, whole.
+    /// Documents to insert or replace in full.
     pub upserts: Vec<Document>,
-    /// Whether the request named an upsert at all, even an empty one.
+    /// Whether the request had an upsert field, even an empty one.
     pub has_upserts: bool,
-    /// Changes to documents: only attributes named, `null` ones removed. Those of unknown ids are ignored.
+    /// Partial updates; `null` removes an attribute. Patches for unknown ids are ignored.
     pub patches: Vec<Document>,
-    /// Whether the request named patches at all.
+    /// Whether the request had a patch field.
     pub has_patches: bool,
     /// Ids to delete.
     pub deletes: Vec<RawValue>,
-    /// Whether the request named deletes at all.
+    /// Whether the request had a delete field.
     pub has_deletes: bool,
     /// `delete_by_filter`: applied before everything else.
     pub delete_by_filter: Option<DeleteByFilter>,
@@ -138,8 +137,7 @@ pub struct WriteBatch {
     pub patch_by_filter: Option<PatchByFilter>,
     /// Schema declarations.
     pub schema: Option<SchemaSpec>,
-    /// Whether lists of numbers that `schema` declares to be vectors become them, in all documents that
-    /// `patch_by_filter` matches.
+    /// Whether number lists that `schema` declares as vectors are cast, in all documents that `patch_by_filter` matches.
     pub casts_lists: bool,
     /// `distance_metric`.
     pub distance_metric: Option<DistanceMetric>,
@@ -176,12 +174,12 @@ impl WriteBatch {
         self.has_upserts || !self.upserts.is_empty()
     }
 
-    /// Whether what it changes is found by a filter.
+    /// Whether it selects documents by filter.
     pub fn is_by_filter(&self) -> bool {
         self.delete_by_filter.is_some() || self.patch_by_filter.is_some()
     }
 
-    /// Whether stored documents must be asked before it is known what it changes.
+    /// Whether the set of affected rows depends on stored documents.
     pub fn asks_documents(&self) -> bool {
         let conditions = [
             &self.upsert_condition,
@@ -195,24 +193,24 @@ impl WriteBatch {
 /// Deletes all documents that a filter matches.
 #[derive(Debug, Clone)]
 pub struct DeleteByFilter {
-    /// Which.
+    /// Selects the documents.
     pub filter: Filter,
-    /// Whether to delete as many as one request may where there are more.
+    /// Whether to delete up to the per-request limit if more rows match.
     pub allow_partial: bool,
 }
 
 /// Patches all documents that a filter matches.
 #[derive(Debug, Clone)]
 pub struct PatchByFilter {
-    /// Which.
+    /// Selects the documents.
     pub filter: Filter,
     /// Attributes to set, or to remove where null.
     pub attributes: Vec<(Arc<str>, RawValue)>,
-    /// Whether to patch as many as one request may where there are more.
+    /// Whether to patch up to the per-request limit if more rows match.
     pub allow_partial: bool,
 }
 
-/// What a write did.
+/// The result of a write.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct WriteOutcome {
     /// The sequence of the commit.
@@ -221,15 +219,15 @@ pub struct WriteOutcome {
     pub rows_upserted: Option<u64>,
     /// Rows patched; `None` if the request had no patches.
     pub rows_patched: Option<u64>,
-    /// Ids deleted, present or not but under a condition; `None` if the request had no deletes.
+    /// Ids deleted, including absent ones unless the delete was conditional; `None` if the request had no deletes.
     pub rows_deleted: Option<u64>,
     /// Whether a filter matches more rows than one request may change.
     pub rows_remaining: bool,
-    /// Ids upserted, if asked for.
+    /// Ids upserted, if requested.
     pub upserted_ids: Vec<super::DocId>,
-    /// Ids patched, if asked for.
+    /// Ids patched, if requested.
     pub patched_ids: Vec<super::DocId>,
-    /// Ids deleted, if asked for.
+    /// Ids deleted, if requested.
     pub deleted_ids: Vec<super::DocId>,
     /// Logical bytes written.
     pub bytes_written: u64,

@@ -1,4 +1,4 @@
-//! Filters as a user writes them, before a schema has been asked.
+//! The filter syntax tree, before binding to a schema.
 
 use super::document::RawValue;
 
@@ -20,7 +20,7 @@ pub enum CompareOp {
 }
 
 impl CompareOp {
-    /// All of them.
+    /// All variants.
     pub const ALL: [Self; 6] = [
         Self::Eq,
         Self::NotEq,
@@ -43,29 +43,29 @@ impl CompareOp {
     }
 }
 
-/// A test of the elements of a list; a missing and an empty list have none.
+/// A predicate on list elements; a missing list counts as empty.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum ListOp {
-    /// One equals the operand.
+    /// Any element equals the operand.
     Contains,
     /// The exact complement of `Contains`.
     NotContains,
-    /// One is among the operands.
+    /// Any element is among the operands.
     ContainsAny,
     /// The exact complement of `ContainsAny`.
     NotContainsAny,
-    /// One is less.
+    /// Any element is less.
     AnyLt,
-    /// One is less or equal.
+    /// Any element is less or equal.
     AnyLte,
-    /// One is greater.
+    /// Any element is greater.
     AnyGt,
-    /// One is greater or equal.
+    /// Any element is greater or equal.
     AnyGte,
 }
 
 impl ListOp {
-    /// All of them.
+    /// All variants.
     pub const ALL: [Self; 8] = [
         Self::Contains,
         Self::NotContains,
@@ -92,23 +92,23 @@ impl ListOp {
     }
 }
 
-/// A test of text, or of the elements of a list of text, by a pattern.
+/// A pattern match on a string or the elements of a string list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum PatternOp {
-    /// All of the text fits a glob.
+    /// The whole text matches a glob.
     Glob,
     /// The exact complement of `Glob`.
     NotGlob,
-    /// `Glob` without regard to case.
+    /// Case-insensitive `Glob`.
     IGlob,
     /// The exact complement of `IGlob`.
     NotIGlob,
-    /// A part of the text fits a regular expression.
+    /// A substring matches a regular expression.
     Regex,
 }
 
 impl PatternOp {
-    /// All of them.
+    /// All variants.
     pub const ALL: [Self; 5] = [
         Self::Glob,
         Self::NotGlob,
@@ -129,19 +129,19 @@ impl PatternOp {
     }
 }
 
-/// A test of text by its tokens.
+/// A predicate on the tokens of a text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum TokenOp {
-    /// It has each of them.
+    /// Contains all query tokens.
     All,
-    /// It has one of them.
+    /// Contains at least one query token.
     Any,
-    /// It has all of them, one after the other.
+    /// Contains the query tokens as a phrase.
     Sequence,
 }
 
 impl TokenOp {
-    /// All of them.
+    /// All variants.
     pub const ALL: [Self; 3] = [Self::All, Self::Any, Self::Sequence];
 
     /// The name the API uses.
@@ -155,7 +155,7 @@ impl TokenOp {
 }
 
 impl Filter {
-    /// How many patterns it has.
+    /// Counts the glob, regex and fuzzy patterns.
     pub fn patterns(&self) -> usize {
         match self {
             Self::And(children) | Self::Or(children) => children.iter().map(Self::patterns).sum(),
@@ -173,9 +173,9 @@ impl Filter {
 /// A filter tree.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Filter {
-    /// All of them; an empty list is true.
+    /// Conjunction; an empty list is true.
     And(Vec<Filter>),
-    /// Any of them; an empty list is false.
+    /// Disjunction; an empty list is false.
     Or(Vec<Filter>),
     /// The complement.
     Not(Box<Filter>),
@@ -188,7 +188,7 @@ pub enum Filter {
         /// The operand.
         value: RawValue,
     },
-    /// The attribute has a value. Goes with another test of it, and may name whatever that one may.
+    /// The attribute is not null. Accompanies another predicate on it, and accepts any attribute that predicate does.
     Present {
         /// Attribute name, or `id`.
         attribute: String,
@@ -211,7 +211,7 @@ pub enum Filter {
         /// The operand: a list for `ContainsAny` and its complement.
         value: RawValue,
     },
-    /// `[attribute, op, text]` on text that is searched by its tokens.
+    /// `[attribute, op, text]` on a full-text attribute.
     Tokens {
         /// Attribute name.
         attribute: String,
@@ -219,18 +219,18 @@ pub enum Filter {
         op: TokenOp,
         /// The operand: text, or a list of tokens.
         value: RawValue,
-        /// Whether the last token is what others begin with.
+        /// Whether the last token is matched as a prefix.
         last_as_prefix: bool,
     },
-    /// `[attribute, "Fuzzy", text, options]`: a part of the text is like another.
+    /// `[attribute, "Fuzzy", text, options]`: a fuzzy substring match.
     Fuzzy {
         /// Attribute name.
         attribute: String,
         /// The operand, which should be text.
         value: RawValue,
-        /// From how many characters on a query may be so many edits away.
+        /// Pairs of minimum query length in characters and allowed edit distance.
         edits: Vec<(usize, u8)>,
-        /// Whether case counts.
+        /// Whether matching is case-sensitive.
         case_sensitive: bool,
     },
     /// `[attribute, op, pattern]` on text.

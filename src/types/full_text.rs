@@ -1,4 +1,4 @@
-//! How text is searched: what it is cut into, and what its scores weigh.
+//! Full-text search settings: analysis and BM25 parameters.
 
 use std::hash::{Hash, Hasher};
 
@@ -6,35 +6,35 @@ use serde::{Deserialize, Serialize};
 
 use super::{AttrId, NamespaceSchema};
 
-/// Changes whenever the same analysis may give other tokens than before: what was made by an older one is made again.
+/// Version of the analysis rules. Incremented whenever the same settings may yield different tokens; older indexes are rebuilt.
 pub const ANALYSIS_RULES: u32 = 1;
 
-/// Where text is cut.
+/// The rule for splitting text into tokens.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Tokenizer {
-    /// At everything but letters and digits; an emoji is no token.
+    /// Splits on non-alphanumeric characters and drops emoji.
     WordV0,
     /// As `WordV0`, and each emoji is a token.
     WordV1,
     /// As `WordV1`, and each ideograph is a token.
     WordV2,
-    /// At the word boundaries of Unicode (UAX #29).
+    /// Splits on Unicode word boundaries (UAX #29).
     WordV3,
     /// As `WordV3`.
     WordV4,
-    /// As `WordV4`, and words of Hangul or Katakana become their pairs of letters: ours, for languages that add endings
-    /// without a space.
+    /// As `WordV4`, and splits Hangul and Katakana words into bigrams. An Elacsym extension for languages that attach
+    /// suffixes without a space.
     CjkBigram,
-    /// At the word boundaries of Unicode, after letters that readers take for the same became the same; scripts without
-    /// spaces into letters and pairs of them. Ours, and what new attributes get.
+    /// Folds equivalent characters, then splits on Unicode word boundaries; scripts without spaces become unigrams and
+    /// bigrams. An Elacsym extension, and the default for new attributes.
     MultilingualV1,
-    /// Nowhere: the elements of a list are the tokens.
+    /// No splitting: each list element is a token.
     PreTokenizedArray,
 }
 
 impl Tokenizer {
-    /// All of them.
+    /// All variants.
     pub const ALL: [Self; 8] = [
         Self::WordV0,
         Self::WordV1,
@@ -61,7 +61,7 @@ impl Tokenizer {
     }
 }
 
-/// A language, for its stems and stop words.
+/// The language for stemming and stop words.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[expect(missing_docs, reason = "they are what they are called")]
@@ -87,7 +87,7 @@ pub enum Language {
 }
 
 impl Language {
-    /// All of them.
+    /// All variants.
     pub const ALL: [Self; 18] = [
         Self::Arabic,
         Self::Danish,
@@ -133,7 +133,7 @@ impl Language {
         }
     }
 
-    /// Whether there is a list of its stop words.
+    /// Whether the language has a stop word list.
     pub fn has_stopwords(self) -> bool {
         !matches!(
             self,
@@ -142,23 +142,23 @@ impl Language {
     }
 }
 
-/// What text is cut into: an index is good for searches by the very same.
+/// Analyzer settings. An index serves only searches with identical settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Analysis {
-    /// Where text is cut.
+    /// The tokenizer.
     pub tokenizer: Tokenizer,
-    /// Whose stems and stop words.
+    /// The language for stemming and stop words.
     pub language: Language,
-    /// Whether words become their stems.
+    /// Whether tokens are stemmed.
     pub stemming: bool,
-    /// Whether stop words are left out; they keep their place, so that the others do.
+    /// Whether stop words are removed; the other tokens keep their positions.
     pub remove_stopwords: bool,
     /// Whether letters keep their case.
     pub case_sensitive: bool,
-    /// Whether letters lose their marks, after all else.
+    /// Whether diacritics are removed, as the last step.
     pub ascii_folding: bool,
-    /// Tokens of more characters are left out.
+    /// Maximum token length in characters; longer tokens are dropped.
     pub max_token_length: u8,
 }
 
@@ -195,17 +195,17 @@ impl Hash for Factor {
     }
 }
 
-/// How an attribute of text is searched.
+/// Full-text search settings of an attribute.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct FullText {
-    /// What it is cut into.
+    /// The analyzer settings.
     pub analysis: Analysis,
-    /// How soon more of a token add no more; above 0.
+    /// BM25 term frequency saturation; above 0.
     pub k1: Factor,
-    /// How much long texts are discounted, 0 to 1.
+    /// BM25 length normalisation, 0 to 1.
     pub b: Factor,
-    /// The same as `k1` for tokens that a query repeats; above 0.
+    /// BM25 query term frequency saturation; above 0.
     pub k3: Factor,
 }
 
@@ -221,7 +221,7 @@ impl Default for FullText {
 }
 
 impl FullText {
-    /// Checks options together. Errors: what is wrong, for a message.
+    /// Validates the combination of options. Errors: a description of the problem.
     pub fn check(&self) -> Result<(), String> {
         let Analysis {
             tokenizer,
@@ -259,12 +259,12 @@ impl FullText {
     }
 }
 
-/// What a request changes about the search of an attribute; what it does not name stays as it is.
+/// A partial update of full-text settings; omitted options are unchanged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct FullTextChange {
-    /// Where text is cut.
+    /// The tokenizer.
     pub tokenizer: Option<Tokenizer>,
-    /// Whose stems and stop words.
+    /// The language for stemming and stop words.
     pub language: Option<Language>,
     /// As in [`Analysis`].
     pub stemming: Option<bool>,
@@ -285,7 +285,7 @@ pub struct FullTextChange {
 }
 
 impl FullTextChange {
-    /// What the settings are afterwards.
+    /// Applies the update to the current settings, or to the defaults.
     pub fn of(&self, now: Option<FullText>) -> FullText {
         let FullText {
             analysis,
@@ -310,21 +310,21 @@ impl FullTextChange {
     }
 }
 
-/// Which text indexes an index file has.
+/// The text indexes in an index file.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TextIndexes {
-    /// Attributes from this number on came later: no row has a value.
+    /// Attributes from this id on were added later, so no row has a value for them.
     pub before: AttrId,
-    /// The rules they were made by.
+    /// The [`ANALYSIS_RULES`] version at build time.
     pub rules: u32,
-    /// What text was cut into, ascending by attribute; of those without any value too.
+    /// The analysis of each indexed attribute, including those without values; ascending by attribute.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub by: Vec<(AttrId, Analysis)>,
 }
 
 impl TextIndexes {
-    /// Those that a schema wants now.
+    /// The text indexes that a schema requires.
     pub fn of(schema: &NamespaceSchema) -> Self {
         let texts = schema.texts();
         let mut by: Vec<_> = texts.map(|(attr, text)| (attr, text.analysis)).collect();
@@ -336,7 +336,7 @@ impl TextIndexes {
         }
     }
 
-    /// Whether they have what a search by an analysis needs of an attribute.
+    /// Whether the indexes support searching `attr` with `analysis`.
     pub fn serve(&self, attr: AttrId, analysis: &Analysis) -> bool {
         let is_made = || self.by.contains(&(attr, *analysis));
         attr >= self.before || (self.rules == ANALYSIS_RULES && is_made())

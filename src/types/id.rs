@@ -45,7 +45,7 @@ impl fmt::Display for NamespaceName {
     }
 }
 
-/// One incarnation of a namespace: random, so that a re-created name never meets old objects.
+/// The id of one incarnation of a namespace: random, so that a re-created name never sees old objects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct NamespaceId(pub Uuid);
@@ -90,7 +90,7 @@ pub enum DocId {
     String(Box<str>),
 }
 
-/// A document's id where it lies.
+/// A borrowed document id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum IdRef<'a> {
     /// Unsigned 64-bit integer.
@@ -112,7 +112,7 @@ impl From<IdRef<'_>> for DocId {
 }
 
 impl DocId {
-    /// The same id where it lies.
+    /// Borrows the id.
     pub fn as_id_ref(&self) -> IdRef<'_> {
         match self {
             Self::Uint(id) => IdRef::Uint(*id),
@@ -121,7 +121,7 @@ impl DocId {
         }
     }
 
-    /// Which kind it is.
+    /// The id's kind.
     pub fn kind(&self) -> IdKind {
         match self {
             Self::Uint(_) => IdKind::Uint,

@@ -1,5 +1,5 @@
-//! Maps for what is looked up for each row: a hash made for short keys. Its seed comes from where the process
-//! lies in memory; no order of a map is ever seen.
+//! Hash maps for per-row lookups, with a hasher optimised for short keys. The seed derives from the process's address
+//! space layout; iteration order is never observable.
 
 use foldhash::fast::RandomState;
 

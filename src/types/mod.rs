@@ -1,4 +1,4 @@
-//! The words every floor speaks: names, ids, sequences, values, schemas, limits, time.
+//! Types shared by all layers: names, ids, sequences, values, schemas, limits, time.
 //!
 //! Must not know: IO, async, HTTP, bytes on disk. Read `schema.rs` first.
 

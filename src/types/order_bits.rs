@@ -1,24 +1,23 @@
-//! Numbers as unsigned 64-bit words that sort as the numbers do, and back.
+//! Order-preserving encodings of numbers as `u64`.
 
-/// The bits of a signed integer: the sign turned.
+/// Encodes a signed integer by flipping its sign bit.
 pub fn of_int(value: i64) -> u64 {
     value.cast_unsigned() ^ (1 << 63)
 }
 
-/// The signed integer of its bits.
+/// Decodes a signed integer.
 pub fn to_int(bits: u64) -> i64 {
     (bits ^ (1 << 63)).cast_signed()
 }
 
-/// The bits of a float that is not NaN: positive ones get their sign turned, negative ones every bit. `-0.0` counts
-/// as `0.0`.
+/// Encodes a non-NaN float: flips the sign bit if positive, all bits if negative. `-0.0` encodes as `0.0`.
 pub fn of_float(value: f64) -> u64 {
     let bits = (value + 0.0).to_bits();
     let negative = bits >> 63 == 1;
     if negative { !bits } else { bits ^ (1 << 63) }
 }
 
-/// The float of its bits; NaN for bits that no float has.
+/// Decodes a float; NaN for bits outside the encoded range.
 pub fn to_float(bits: u64) -> f64 {
     let negative = bits >> 63 == 0;
     f64::from_bits(if negative { !bits } else { bits ^ (1 << 63) })

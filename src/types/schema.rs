@@ -1,4 +1,4 @@
-//! What a namespace's documents look like, and how that may grow.
+//! Namespace schemas and their evolution.
 
 use std::collections::BTreeMap;
 
@@ -13,12 +13,12 @@ use crate::error::{Error, Result};
 pub struct AttrId(pub u32);
 
 impl AttrId {
-    /// The log position of a document's last write: a hidden attribute of the documents in segments, which no schema of a
-    /// namespace has. Its field number in Parquet files is the one that Apache Iceberg reserves for the same.
+    /// The log position of a document's last write: a hidden attribute in segments, absent from namespace schemas. Its
+    /// Parquet field id is the one that Apache Iceberg reserves for this purpose.
     pub const SEQ: Self = Self(2_147_483_538);
 }
 
-/// How far two vectors are apart. Smaller is nearer in all three.
+/// A vector distance function. Smaller is nearer for all three.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DistanceMetric {
@@ -27,7 +27,7 @@ pub enum DistanceMetric {
     Cosine,
     /// Sum of squared differences.
     EuclideanSquared,
-    /// `-(a . b)`, so that smaller is nearer here too. Ours, not the foreign API's.
+    /// `-(a . b)`, negated so that smaller is nearer. An Elacsym extension.
     DotProduct,
 }
 
@@ -50,31 +50,31 @@ impl DistanceMetric {
     }
 }
 
-/// One attribute.
+/// The schema of one attribute.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct AttributeSchema {
-    /// Its permanent number.
+    /// The permanent id.
     pub id: AttrId,
-    /// Its type.
+    /// The value type.
     #[serde(rename = "type")]
     pub kind: AttributeType,
-    /// Whether filters and orders may name it. Always false for vectors, sparse ones too, and bytes.
+    /// Whether the attribute can be filtered and sorted on. Always false for dense vectors, sparse vectors and bytes.
     pub filterable: bool,
-    /// Whether the filter `Regex` may name it; only for text and lists of text.
+    /// Whether `Regex` filters are enabled; only for text and lists of text.
     #[serde(default, skip_serializing_if = "is_off")]
     pub regex: bool,
-    /// Whether globs may name it even where it is not filterable; only for text and lists of text.
+    /// Whether glob filters are enabled even without `filterable`; only for text and lists of text.
     #[serde(default, skip_serializing_if = "is_off")]
     pub glob: bool,
-    /// Whether the filter `Fuzzy` may name it; only for text and lists of text.
+    /// Whether `Fuzzy` filters are enabled; only for text and lists of text.
     #[serde(default, skip_serializing_if = "is_off")]
     pub fuzzy: bool,
-    /// How its text is searched; `None` where it is not. Only for text and lists of text.
+    /// Full-text search settings, if enabled; only for text and lists of text.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub full_text: Option<FullText>,
 }
 
-/// Whether an option is left out of stored bytes.
+/// Whether an option is off, and thus omitted when serialising.
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde's signature")]
 fn is_off(option: &bool) -> bool {
     !option
@@ -113,7 +113,7 @@ impl NamespaceSchema {
             .map(|(name, _)| name.as_str())
     }
 
-    /// The attributes whose text is searched, and how.
+    /// The full-text attributes and their settings.
     pub fn texts(&self) -> impl Iterator<Item = (AttrId, &FullText)> {
         let attributes = self.attributes.values();
         attributes.filter_map(|attribute| Some((attribute.id, attribute.full_text.as_ref()?)))

@@ -1,5 +1,4 @@
-//! Words about segments that entries and manifests hold: references to objects, and what segments hold at
-//! a glance.
+//! Segment metadata stored in log entries and manifests: object references and statistics.
 
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -7,31 +6,31 @@ use uuid::Uuid;
 use super::sequence::hex16;
 use super::{AttrId, DocId, Timestamp, Value};
 
-/// An immutable object: where it lies, how long it is, what it hashes to.
+/// A reference to an immutable object: key, length and hash.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ObjectRef {
-    /// Its key, below the prefix of the store.
+    /// The key, relative to the store's prefix.
     pub path: String,
-    /// Its length.
+    /// The object's length.
     pub bytes: u64,
     /// XXH3-128 of the whole object.
     #[serde(with = "hex16")]
     pub hash: u128,
 }
 
-/// Where the footer of an index file lies: one ranged read, proved by the hash.
+/// The location of an index file's footer: fetched with one ranged read and verified by the hash.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct FooterRef {
-    /// Its first byte in the file.
+    /// Byte offset in the file.
     pub offset: u64,
-    /// Its length; it ends where the file does.
+    /// The footer's length; it extends to the end of the file.
     pub bytes: u64,
-    /// XXH3-128 of it.
+    /// XXH3-128 of the footer.
     #[serde(with = "hex16")]
     pub hash: u128,
-    /// Bytes before it that the first query wants too, from the start of a block on: read together they cost one request.
+    /// Bytes before the footer, from a block boundary, that the first query also needs; prefetched in the same request.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub lead: u64,
 }
@@ -40,20 +39,20 @@ fn is_zero(number: &u64) -> bool {
     *number == 0
 }
 
-/// What a segment holds at a glance, so that queries can pass it over. Bounded in size.
+/// Segment statistics for pruning. Bounded in size.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Stats {
     /// The smallest id.
     pub id_min: Bound,
-    /// The largest id, never cut: ids are short.
+    /// The largest id, never truncated: ids are short.
     pub id_max: Bound,
-    /// Filterable scalar attributes, ascending by attribute; one that is missing here says nothing.
+    /// Filterable scalar attributes, ascending by id; nothing is known about unlisted ones.
     pub attributes: Vec<AttributeStats>,
 }
 
 impl Stats {
-    /// Finds what is known of an attribute.
+    /// Looks up an attribute's statistics.
     pub fn attribute(&self, attr: AttrId) -> Option<&AttributeStats> {
         let at = self
             .attributes
@@ -62,24 +61,23 @@ impl Stats {
     }
 }
 
-/// What is known of one scalar attribute in a segment.
+/// Statistics of one scalar attribute in a segment.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AttributeStats {
-    /// Which attribute.
+    /// The attribute's id.
     pub attr: AttrId,
     /// Rows without a value.
     pub nulls: u64,
-    /// No value is smaller. `None` where no row has a value.
+    /// Lower bound. `None` if all rows are null.
     pub min: Option<Bound>,
-    /// No value is larger. `None` where no row has a value, and where no short text is an upper bound
-    /// (then `min` is there).
+    /// Upper bound. `None` if all rows are null, or if no short string is an upper bound (`min` is then set).
     pub max: Option<Bound>,
-    /// All distinct values, ascending, where they are few and short; none is cut. `None` says nothing.
+    /// All distinct values, ascending and untruncated, if they are few and short; `None` if unknown.
     pub values: Option<Vec<Bound>>,
 }
 
-/// A value at the edge of a range. Text may be cut: a bound need not be a value.
+/// A range bound. Text may be truncated, so a bound need not occur as a value.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(
     tag = "type",
@@ -94,7 +92,7 @@ pub enum Bound {
     Int(i64),
     /// Unsigned integer.
     Uint(u64),
-    /// The bits of a float: decimal text may lose some.
+    /// A float as raw bits, because decimal text may lose precision.
     Float(u64),
     /// UTC milliseconds.
     Datetime(i64),
@@ -105,7 +103,7 @@ pub enum Bound {
 }
 
 impl Bound {
-    /// Makes the bound of an id.
+    /// Converts an id to a bound.
     pub fn of_id(id: &DocId) -> Self {
         match id {
             DocId::Uint(id) => Self::Uint(*id),
@@ -114,7 +112,7 @@ impl Bound {
         }
     }
 
-    /// Reads it as an id; `None` if ids are never of this type.
+    /// Converts to an id; `None` if this is not an id type.
     pub fn to_id(&self) -> Option<DocId> {
         match self {
             Self::Uint(id) => Some(DocId::Uint(*id)),
@@ -124,7 +122,7 @@ impl Bound {
         }
     }
 
-    /// Reads it as a value, to be compared by `Value::total_cmp`.
+    /// Converts to a value, for comparison with `Value::total_cmp`.
     pub fn to_value(&self) -> Value {
         match self {
             Self::Bool(value) => Value::Bool(*value),

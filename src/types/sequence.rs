@@ -16,7 +16,7 @@ impl WalSeq {
     /// The sequence that follows.
     #[must_use]
     pub fn next(self) -> Self {
-        // Saturates: numbers read from damaged objects must not overflow.
+        // Saturates: numbers read from corrupt objects must not overflow.
         Self(self.0.saturating_add(1))
     }
 }
@@ -27,7 +27,7 @@ impl fmt::Display for WalSeq {
     }
 }
 
-/// Where a slot lies: block and index within the block. A function of the state before it.
+/// The location of a slot: its block and index within the block. Determined by the preceding state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct SlotName {
     /// Block number, from 0.
@@ -53,7 +53,7 @@ impl fmt::Display for SlotName {
     }
 }
 
-/// 128 random bits, fresh in every create request: tells whose bytes a slot holds.
+/// 128 random bits, fresh in every create request: identifies the request that wrote a slot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Nonce(#[serde(with = "hex16")] pub u128);
@@ -64,7 +64,7 @@ impl fmt::Display for Nonce {
     }
 }
 
-/// The BLAKE3 hash of a slot: the slot after it names it, so that a log tells whether its past was changed.
+/// The BLAKE3 hash of a slot. The next slot records it, which makes the log tamper-evident.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct SlotHash(pub [u8; 32]);
 

@@ -1,37 +1,37 @@
-//! Settings of a namespace: what may be changed of it beside its schema.
+//! Namespace settings: mutable configuration other than the schema.
 
 /// The settings of a namespace at one state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct Settings {
-    /// Whether writes of documents and of the schema are refused.
+    /// Whether document writes and schema changes are rejected.
     pub read_only: bool,
-    /// How it is kept warm, where it is.
+    /// The pinning configuration, if any.
     pub pinning: Option<Pinning>,
-    /// When its segments are merged, where that is not left to its servers.
+    /// Merge policy overrides.
     pub merging: Merging,
 }
 
-/// When the segments of a namespace are merged; what is not set is left to its servers.
+/// Per-namespace merge policy overrides; unset fields use the server's configuration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct Merging {
-    /// Whether they are merged without anybody asking.
+    /// Whether segments are merged automatically.
     pub enabled: Option<bool>,
-    /// Small segments beyond which some are merged whatever their sizes; 2 to 1,000.
+    /// Number of small segments above which some are merged regardless of size; 2 to 1,000.
     pub max_segments: Option<u32>,
-    /// Fewest rows of a segment that are gone for it to be written anew.
+    /// Minimum number of deleted rows before a segment is rewritten.
     pub dead_rows: Option<u64>,
-    /// The share of its rows for that, percent; 1 to 100.
+    /// Minimum percentage of deleted rows before a segment is rewritten; 1 to 100.
     pub dead_percent: Option<u32>,
 }
 
-/// A wish to keep a namespace warm on some servers. It is kept and shown; nothing acts on it yet.
+/// A request to keep a namespace warm on some servers. Stored and reported, but not yet acted on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Pinning {
-    /// On how many; at least 1.
+    /// Number of servers; at least 1.
     pub replicas: u32,
 }
 
-/// A change of settings; what it does not name stays.
+/// A partial update of settings; omitted fields are unchanged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct SettingsChange {
     /// The new `read_only`.
@@ -42,7 +42,7 @@ pub struct SettingsChange {
     pub merging: MergingChange,
 }
 
-/// A change of when segments are merged: of each setting the new value, or that it is left to the servers again.
+/// A partial update of merge settings; `Some(None)` reverts a field to the server's configuration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct MergingChange {
     /// The new `enabled`.

@@ -54,7 +54,7 @@ impl ScalarType {
     }
 }
 
-/// How one number of a dense vector is stored.
+/// The element type of a dense vector.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum VectorElement {
     /// 32-bit float.
@@ -66,7 +66,7 @@ pub enum VectorElement {
 }
 
 impl VectorElement {
-    /// All widths.
+    /// All element types.
     pub const ALL: [Self; 3] = [Self::F32, Self::F16, Self::I8];
 
     /// The name the API uses.
@@ -78,7 +78,7 @@ impl VectorElement {
         }
     }
 
-    /// Bytes of a number.
+    /// Size of one element.
     pub fn bytes(self) -> usize {
         match self {
             Self::F32 => 4,
@@ -92,13 +92,13 @@ impl VectorElement {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub enum AttributeType {
-    /// One value.
+    /// A single value.
     Scalar(ScalarType),
     /// A list of values; null elements are not allowed.
     Array(ScalarType),
     /// Only empty arrays seen so far: `[]unknown`.
     ArrayUnknown,
-    /// Bytes that nothing looks into.
+    /// Opaque bytes.
     Bytes,
     /// A sparse vector, weights by dimension: `{}f16`.
     Sparse,
@@ -106,7 +106,7 @@ pub enum AttributeType {
     Vector {
         /// Number of dimensions, 1 to 10,752.
         dims: u32,
-        /// How each of its numbers is stored.
+        /// The element type.
         element: VectorElement,
     },
 }
@@ -137,7 +137,7 @@ impl AttributeType {
         }
     }
 
-    /// Whether filters and orders may name attributes of this type.
+    /// Whether attributes of this type can be filtered and sorted on.
     pub fn may_filter(self) -> bool {
         match self {
             Self::Scalar(_) | Self::Array(_) | Self::ArrayUnknown => true,
@@ -178,7 +178,7 @@ impl fmt::Display for AttributeType {
     }
 }
 
-/// One value of an attribute. Absent is `Null`: the API makes no difference.
+/// An attribute value. The API does not distinguish absent from `Null`.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Value {
     /// Absent.
@@ -203,7 +203,7 @@ pub enum Value {
     Sparse(Arc<[(Arc<str>, f32)]>),
     /// List of scalars of one type.
     Array(Arc<[Value]>),
-    /// Dense vector, whatever width it is stored in.
+    /// Dense vector, as f32 regardless of the stored element type.
     Vector(Arc<[f32]>),
 }
 

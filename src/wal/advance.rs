@@ -6,34 +6,32 @@ use crate::format::{Slot, path};
 use crate::lsm::{Advance, AdvanceEvent, AdvanceStep, Applied, State};
 use crate::types::WalSeq;
 
-/// Where catching up led.
+/// The outcome of catching up.
 #[derive(Debug)]
 pub enum Advanced {
-    /// The state was the newest at some moment after the call began, or is the one asked for.
+    /// The state was the newest at some moment after the call began, or is the requested one.
     Current {
-        /// It.
+        /// The state reached.
         state: Box<State>,
-        /// The slots adopted on the way, with what each did.
+        /// The slots applied, each with its outcome.
         adopted: Vec<(Slot, Applied)>,
-        /// The proof of the state reached, renewed where the anchor was read.
+        /// The state's freshness proof, renewed if the anchor was checked.
         proof: Proof,
     },
-    /// The log was truncated under this node: open again.
+    /// The log was truncated past this node's state: reopen.
     Reopen,
 }
 
 impl Wal {
-    /// Brings `state` up to the newest one. `proof` must be of it or of a state before it. Costs a GET for
-    /// each slot adopted, one for the first that is missing, and one for the anchor unless the store's clock
-    /// says that the proof is fresh.
+    /// Advances `state` to the end of the log. `proof` must belong to it or to an earlier state. Costs one GET per slot
+    /// applied, one for the first missing slot, and one for the anchor unless the proof is fresh by the store's clock.
     ///
-    /// Errors: `Unavailable`; `Corrupted` naming a damaged slot, which is never skipped. Cancel safe:
-    /// nothing changes.
+    /// Errors: `Unavailable`; `Corrupted` naming a corrupt slot, which is never skipped. Cancel safe: nothing changes.
     pub async fn advance(&self, state: State, proof: Proof) -> Result<Advanced> {
         self.run(Advance::begin(state), proof).await
     }
 
-    /// As `advance`, but no further than to the state of slot `until`.
+    /// Like `advance`, but stops at slot `until`.
     pub async fn advance_until(&self, state: State, until: WalSeq) -> Result<Advanced> {
         let advance = Advance::begin_until(state, until);
         self.run(advance, Proof::default()).await

@@ -8,24 +8,23 @@ use crate::runtime::{FailPoint, failpoint};
 use crate::store::{Attempts, CreateOutcome, GetOutcome, StoreError};
 use crate::types::Nonce;
 
-/// How an append ended, where it is known.
+/// The outcome of an append.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Appended {
     /// The entry is slot n+1, durable, and every later strong read sees it.
     Committed(SlotHeader),
-    /// Another writer has slot n+1. Unless catching up finds the log truncated, the entry is certainly not
+    /// Another writer won slot n+1. Unless catching up finds the log truncated, the entry is definitely not
     /// in it; after a truncation that slot may be void, and the batch must be looked up.
     Lost,
-    /// The log was truncated under this node: open again and look the batch up.
+    /// The log was truncated past this node's state: reopen and look the batch up.
     Reopen,
 }
 
 impl Wal {
     /// Puts the body into the slot after `state`.
     ///
-    /// Errors: `Unavailable` where certainly nothing was written; `OutcomeUnknown` where it may have been
-    /// and could not be resolved. Cancel safety: none; run it on a task of its own, since a dropped
-    /// append may still commit.
+    /// Errors: `Unavailable` if definitely nothing was written; `OutcomeUnknown` if the outcome could not be resolved.
+    /// Cancel safety: none; run it on its own task, since a dropped append may still commit.
     pub async fn append(
         &self,
         state: &State,
@@ -44,7 +43,7 @@ impl Wal {
         let mut creates = 0_u32;
         let (mut attempts, mut retry_after_ms) = (Attempts::default(), None);
         let mut last_failure: Option<String> = None;
-        // The store's clock when it said `Created`; a slot found by reading may be long behind the newest.
+        // The store's time in the `Created` response only: a slot found by reading back may be far behind the newest.
         let mut created_date = None;
         loop {
             let event = match step {
@@ -73,8 +72,8 @@ impl Wal {
                             last_failure = Some(error.to_string());
                             AppendEvent::Unknown
                         }
-                        // The first create was refused: certainly nothing was written. A later one says
-                        // nothing about those before it.
+                        // A rejected first attempt means that nothing was written. A rejected retry says nothing about
+                        // earlier attempts.
                         Err(error @ StoreError::Determinate { .. }) if creates == 1 => {
                             return Err(error.into());
                         }
@@ -108,7 +107,7 @@ impl Wal {
         }
     }
 
-    /// The link of the slot after a state: a hash chain that has begun goes on.
+    /// The link for the slot after `state`. Once started, a hash chain is always continued.
     fn link_after(&self, state: &State) -> Option<Link> {
         (self.is_linking || state.slot_hash.is_some()).then_some(Link {
             previous: state.slot_hash,
@@ -116,7 +115,7 @@ impl Wal {
         })
     }
 
-    /// One create request of a slot.
+    /// Sends a single create request for a slot.
     async fn create_slot(
         &self,
         key: &str,
@@ -128,7 +127,7 @@ impl Wal {
             return Err(StoreError::determinate("create", key, "failpoint w1"));
         }
         let bytes = body.seal(facts);
-        // Sealing gives no answer that could be lost.
+        // Sealing has no response that could be lost.
         let _ = sealing.after().await;
         let lost = |_| StoreError::indeterminate("create", key, "failpoint w2");
         let creating = failpoint::reach(FailPoint::W2);

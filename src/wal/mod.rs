@@ -1,4 +1,4 @@
-//! A namespace's log in the bucket: the shell around `lsm`'s machines.
+//! A namespace's log in the bucket: the IO driver for the state machines in `lsm`.
 //!
 //! Owns: appending a slot, reading slots, checking anchors, the freshness proof.
 //! Must not know: rows' meaning, requests, names. Read `append.rs` first.
@@ -21,12 +21,12 @@ pub use append::Appended;
 pub use probe::Probed;
 pub use proof::Proof;
 
-/// How logs are written.
+/// Options for writing logs.
 #[derive(Debug, Clone, Copy)]
 pub struct WalOptions {
-    /// Whether the anchor is checked also where the store's clock would allow to skip it.
+    /// Whether to check the anchor even when the store's clock would allow skipping it.
     pub always_check_anchor: bool,
-    /// The format level that new slots have at least.
+    /// The minimum format level of new slots.
     pub format_level: u16,
 }
 
@@ -39,7 +39,7 @@ impl Default for WalOptions {
     }
 }
 
-/// The log of one namespace: a handle without state of its own.
+/// A stateless handle to one namespace's log.
 #[derive(Debug, Clone)]
 pub struct Wal {
     bucket: Arc<dyn Bucket>,
@@ -47,24 +47,24 @@ pub struct Wal {
     entropy: Arc<dyn Entropy>,
     id: NamespaceId,
     may_skip_anchor: bool,
-    /// Whether a hash chain begins in a log that has none.
+    /// Whether to start a hash chain in a log that has none.
     is_linking: bool,
 }
 
-/// What reading a slot found.
+/// The result of reading a slot.
 #[derive(Debug)]
 enum ReadSlot {
-    /// The slot, whole and verified.
+    /// The complete, verified slot.
     Found(Box<Slot>),
-    /// There is none.
+    /// The slot does not exist.
     Missing {
-        /// The store's clock when it said so, where it tells one.
+        /// The store's time in the response, if reported.
         store_date: Option<Timestamp>,
     },
 }
 
 impl Wal {
-    /// Makes a handle.
+    /// Creates a handle.
     pub fn new(
         bucket: Arc<dyn Bucket>,
         clock: Arc<dyn Clock>,
@@ -72,7 +72,7 @@ impl Wal {
         id: NamespaceId,
         options: WalOptions,
     ) -> Self {
-        // A store without a clock of its own cannot prove freshness; a local one has no grace to rely on.
+        // A store without its own clock cannot prove freshness; a local one has no grace period to rely on.
         let may_skip_anchor = bucket.kind() == StoreKind::Http && !options.always_check_anchor;
         Self {
             bucket,
@@ -84,17 +84,17 @@ impl Wal {
         }
     }
 
-    /// Which namespace's log it is.
+    /// The namespace that owns the log.
     pub fn id(&self) -> NamespaceId {
         self.id
     }
 
-    /// The bucket it lies in.
+    /// The bucket that stores the log.
     pub fn bucket(&self) -> &dyn Bucket {
         &*self.bucket
     }
 
-    /// Reads one slot, whole and verified; `None` where there is none.
+    /// Reads and verifies one slot; `None` if it does not exist.
     ///
     /// Errors: `Unavailable`; `Corrupted` naming the object.
     pub async fn read_slot(&self, slot: SlotName) -> Result<Option<Slot>> {
@@ -118,12 +118,12 @@ impl Wal {
         })
     }
 
-    /// Whether a reply of this store date may stand without an anchor check.
+    /// Whether a response with this store date can be trusted without an anchor check.
     fn is_fresh(&self, proof: Proof, reply: Option<Timestamp>) -> bool {
         self.may_skip_anchor && proof.is_fresh(reply)
     }
 
-    /// Whether an anchor holds, by a read that starts now.
+    /// Checks an anchor with a new read.
     ///
     /// Errors: `Unavailable`.
     pub async fn anchor_holds(&self, anchor: Anchor) -> Result<bool> {
@@ -149,7 +149,7 @@ impl Wal {
     }
 }
 
-/// A slot says where it lies: the bytes of another one are damage, however whole they are.
+/// Checks the location recorded in a slot's header: an intact slot under the wrong key is corruption too.
 fn in_place(key: &str, slot: SlotName, found: &SlotHeader) -> Result<()> {
     if found.slot == slot {
         return Ok(());

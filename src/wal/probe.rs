@@ -1,4 +1,4 @@
-//! Asking whether a state is still the newest: drives `lsm::Probe` against the bucket.
+//! Checking whether a state is still the newest: drives `lsm::Probe` against the bucket.
 
 use super::{Proof, Wal};
 use crate::error::Result;
@@ -6,23 +6,23 @@ use crate::format::{path, wal as codec};
 use crate::lsm::{Probe, ProbeEvent, ProbeStep};
 use crate::store::GetOutcome;
 
-/// What a probe found.
+/// The outcome of a probe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Probed {
     /// The state was the newest at some moment after the call began.
     Current {
-        /// The proof of that state, renewed where the anchor was read.
+        /// The state's freshness proof, renewed if the anchor was checked.
         proof: Proof,
     },
-    /// Something is new, or the log was truncated under this node: catch up.
+    /// The log has new slots or was truncated past this state: catch up.
     Behind,
 }
 
 impl Wal {
-    /// Asks whether the state of `probe` is still the newest. `proof` must be of that state or of one before
-    /// it. Costs one GET where the store's clock says that the proof is fresh, else one more for the anchor.
+    /// Checks whether the state of `probe` is still the newest. `proof` must belong to that state or an earlier one.
+    /// Costs one GET, plus one for the anchor unless the proof is fresh by the store's clock.
     ///
-    /// Errors: `Unavailable`; `Corrupted` naming a damaged block head. Cancel safe: nothing changes.
+    /// Errors: `Unavailable`; `Corrupted` naming a corrupt block head. Cancel safe: nothing changes.
     pub async fn probe(&self, probe: Probe, mut proof: Proof) -> Result<Probed> {
         let mut missing_date = None;
         let mut step = probe.begin();

@@ -1,23 +1,23 @@
-//! How recently this node proved that its state was the newest, by the store's own clock.
+//! Freshness proofs: the time, by the store's clock, at which this node last verified that its state was the newest.
 
 use crate::types::Timestamp;
 
-/// A block is deleted only after a later block, a `Truncate` and this store's grace of an hour: within
+/// A block is deleted only after a later block, a `Truncate` and the store's one-hour grace period: within
 /// five minutes of a proof nothing after the proven state can have been deleted.
 const FRESH_MS: i64 = 5 * 60 * 1_000;
 
 /// The store's Date of the last anchored proof.
 ///
-/// It belongs to a state: it says that no slot *after that state* had been deleted at the date. It serves later
-/// states too, never an older one, whose next slot may have been deleted long before the date.
+/// A proof belongs to a state: no slot *after that state* had been deleted at the date. It is also valid for later
+/// states, but never for an older one, whose next slot may have been deleted long before.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct Proof {
     anchored_at: Option<Timestamp>,
 }
 
 impl Proof {
-    /// Whether a reply of this store Date may stand without an anchor check. A missing Date, or one
-    /// before the proof, decides nothing.
+    /// Whether a response with this store Date can be trusted without an anchor check. False if the Date is missing or
+    /// precedes the proof.
     pub fn is_fresh(self, reply: Option<Timestamp>) -> bool {
         match (self.anchored_at, reply) {
             (Some(anchored), Some(reply)) => (0..FRESH_MS).contains(&(reply.0 - anchored.0)),
@@ -25,8 +25,8 @@ impl Proof {
         }
     }
 
-    /// Records an anchored proof, by the store's clock of the reply that made the slot, or that said that there
-    /// is none: that of the anchor read would be too late, since the log may have moved on in between.
+    /// Records a successful anchor check. `store_date` comes from the response that created the slot or reported it
+    /// missing: the date of the anchor read would be too late, since the log may have advanced in between.
     pub fn renew(&mut self, store_date: Option<Timestamp>) {
         if store_date.is_some() {
             self.anchored_at = store_date;

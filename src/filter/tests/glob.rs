@@ -1,4 +1,4 @@
-//! Globs against a table of what `globset` says, and against a matcher that tries everything.
+//! Tests globs against recorded `globset` results and a brute-force matcher.
 
 use proptest::prelude::*;
 
@@ -49,7 +49,7 @@ fn glob_of_table_matches_as_globset_does() {
     assert_eq!(glob("ab/**/d", false).prefix(), "ab");
 }
 
-/// One thing a glob may hold, each with its own meaning.
+/// A glob element.
 #[derive(Debug, Clone)]
 enum Piece {
     Text(&'static str),
@@ -81,7 +81,7 @@ fn written(piece: &Piece) -> String {
     }
 }
 
-/// Tries every way to give each piece a part of the text.
+/// Matches by trying every split of the text among the pieces.
 fn fits(pieces: &[Piece], text: &[char]) -> bool {
     let Some((first, rest)) = pieces.split_first() else {
         return text.is_empty();
@@ -91,7 +91,7 @@ fn fits(pieces: &[Piece], text: &[char]) -> bool {
         Piece::One => part.len() == 1,
         Piece::Any => true,
         Piece::Class(negated) => part.len() == 1 && (part[0] == 'a' || part[0] == 'b') != *negated,
-        // An empty alternative is none.
+        // Empty alternatives are ignored.
         Piece::Either(one, other) => {
             let part: String = part.iter().collect();
             !part.is_empty() && (part == *one || part == *other)
@@ -108,7 +108,7 @@ proptest! {
         pieces in prop::collection::vec(piece(), 0..6),
         text in "[ab/A.\u{e9}\n]{0,6}",
     ) {
-        // Two stars beside each other, or around a slash, would be about folders.
+        // Two stars, adjacent or around a slash, would have directory semantics.
         let pattern: String = pieces.iter().map(written).collect();
         prop_assume!(!pattern.contains("**"));
         let chars: Vec<char> = text.chars().collect();

@@ -1,4 +1,4 @@
-//! What may be asked of which attribute, and what is refused with which words.
+//! Tests of the operators each attribute supports, and of the error messages.
 
 use serde_json::{Value as Json, json};
 

@@ -1,4 +1,4 @@
-//! Pruning against evaluation: what is said to match none or all of some rows does.
+//! Tests that pruning verdicts agree with evaluation.
 
 use proptest::prelude::*;
 
@@ -21,8 +21,8 @@ fn bound_of(value: &Value) -> Bound {
     }
 }
 
-/// Stats of rows; bounds of text are loosened as cutting it would, in the ways `loose` says. `listed` values at most
-/// are listed.
+/// Computes statistics. `loose` selects how text bounds are widened to mimic truncation; at most `listed` distinct values
+/// are recorded.
 fn stats_of(
     schema: &NamespaceSchema,
     kind: IdKind,
@@ -159,7 +159,7 @@ fn prune_of_comparisons_knows_what_ends_and_nulls_tell() {
     assert_eq!(prune(&int(Eq, 4), &int_stats(0, Some((4, 4)))), Always);
     assert_eq!(prune(&BoundFilter::Missing(AttrId(3)), &full), Never);
     assert_eq!(prune(&BoundFilter::Missing(AttrId(3)), &empty), Always);
-    // An attribute that the stats do not have, and an operand of another type.
+    // An attribute without statistics, and an operand of the wrong type.
     assert_eq!(prune(&BoundFilter::Missing(AttrId(4)), &full), Maybe);
     let text = BoundFilter::Compare {
         target: Target::Attribute(AttrId(3)),
@@ -257,7 +257,7 @@ fn prune_of_few_values_judges_each() {
         members: Members::Ints(members.to_vec()),
     };
     for (filter, on_full, on_holes) in [
-        // Within the range, and yet nowhere.
+        // Within the range, but not among the values.
         (int(Eq, 4), Never, Never),
         (int(Eq, 5), Maybe, Maybe),
         (int(Lt, 10), Always, Always),
@@ -265,7 +265,7 @@ fn prune_of_few_values_judges_each() {
         (int(Gt, 5), Maybe, Maybe),
         (is_in(&[2, 3, 4]), Never, Never),
         (is_in(&[2, 5]), Maybe, Maybe),
-        // All values are members: no range says that.
+        // All values are members, which a range alone cannot show.
         (is_in(&[1, 2, 5, 9]), Always, Maybe),
     ] {
         let found = [&full, &holes].map(|stats| prune(&filter, stats));
@@ -286,6 +286,6 @@ fn prune_of_few_values_judges_each() {
     assert_eq!(prune(&matches("x"), &text), Never);
     assert_eq!(prune(&matches("^old$"), &text), Maybe);
     assert_eq!(prune(&matches("[drp]"), &text), Always);
-    // An operand of another type is not judged.
+    // An operand of the wrong type is inconclusive.
     assert_eq!(prune(&int(Eq, 4), &text), Maybe);
 }

@@ -1,4 +1,4 @@
-//! Filters as text against the same filters as JSON.
+//! Tests SQL-like filters against their JSON equivalents.
 
 use serde_json::{Value, json};
 
@@ -12,7 +12,7 @@ fn parse_text(text: &str) -> Result<Filter> {
     parse(&json!(text))
 }
 
-/// A test together with that of whether there is a value.
+/// Combines a predicate with a not-null check.
 fn of_present(test: &Value) -> Filter {
     let attribute = "a".to_owned();
     let test = parse(test).expect("a legal filter");

@@ -1,19 +1,19 @@
-//! Cuts the text of a filter into words, values and signs, and knows where each stands.
+//! Lexer for SQL-like filters: words, literals and symbols, with their byte offsets.
 
 use serde_json::Number;
 
 use crate::error::{Error, Result};
 
-/// What words mean something; as a name such a word is written in double quotes.
+/// Reserved words; double-quote one to use it as an attribute name.
 const KEYWORDS: [&str; 14] = [
     "AND", "OR", "NOT", "IN", "IS", "NULL", "TRUE", "FALSE", "CONTAINS", "ANY", "GLOB", "IGLOB",
     "REGEX", "LIKE",
 ];
 
-/// Signs, those first that start like another.
+/// Operators and punctuation, longest first.
 const SIGNS: [&str; 11] = ["==", "!=", "<>", "<=", ">=", "=", "<", ">", "(", ")", ","];
 
-/// Whether a word means something.
+/// Whether a word is reserved.
 pub(super) fn is_keyword(word: &str) -> bool {
     KEYWORDS
         .iter()
@@ -22,7 +22,7 @@ pub(super) fn is_keyword(word: &str) -> bool {
 
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Token<'a> {
-    /// Letters, digits, `_` and `.`, a digit not first.
+    /// Letters, digits, `_` and `.`, starting with a letter or `_`.
     Word(&'a str),
     /// A name in double quotes.
     Name(String),
@@ -33,12 +33,12 @@ pub(super) enum Token<'a> {
     End,
 }
 
-/// The text, and the token that comes next.
+/// A lexer with one token of lookahead.
 pub(super) struct Lexer<'a> {
-    /// Key that the text was found under.
+    /// The filter's request key, for error messages.
     root: &'a str,
     text: &'a str,
-    /// Where the next token starts, and where it ends.
+    /// Byte range of the next token.
     start: usize,
     end: usize,
     next: Token<'a>,
@@ -57,7 +57,7 @@ impl<'a> Lexer<'a> {
         Ok(lexer)
     }
 
-    /// The key that the text was found under.
+    /// The filter's request key, for error messages.
     pub(super) fn root(&self) -> &'a str {
         self.root
     }
@@ -66,7 +66,7 @@ impl<'a> Lexer<'a> {
         &self.next
     }
 
-    /// Goes on to the token after the next.
+    /// Consumes the next token.
     pub(super) fn advance(&mut self) -> Result<()> {
         let rest = self.text[self.end..].trim_start();
         self.start = self.text.len() - rest.len();
@@ -76,7 +76,7 @@ impl<'a> Lexer<'a> {
         Ok(())
     }
 
-    /// Takes a keyword, if it comes next.
+    /// Consumes a keyword if it comes next.
     pub(super) fn take_word(&mut self, keyword: &str) -> Result<bool> {
         let found = matches!(&self.next, Token::Word(word) if word.eq_ignore_ascii_case(keyword));
         if found {
@@ -85,7 +85,7 @@ impl<'a> Lexer<'a> {
         Ok(found)
     }
 
-    /// Takes a sign, if it comes next.
+    /// Consumes a symbol if it comes next.
     pub(super) fn take_sign(&mut self, sign: &str) -> Result<bool> {
         let found = matches!(&self.next, Token::Sign(next) if *next == sign);
         if found {
@@ -94,7 +94,7 @@ impl<'a> Lexer<'a> {
         Ok(found)
     }
 
-    /// Takes a sign. Errors: `Malformed` if another token comes next.
+    /// Consumes a required symbol. Errors: `Malformed` if another token comes next.
     pub(super) fn want_sign(&mut self, sign: &str) -> Result<()> {
         if self.take_sign(sign)? {
             return Ok(());
@@ -102,7 +102,7 @@ impl<'a> Lexer<'a> {
         Err(self.expected(&format!("`{sign}`")))
     }
 
-    /// The error of finding the next token where something else belongs.
+    /// Builds the error for an unexpected token.
     pub(super) fn expected(&self, what: &str) -> Error {
         let found: String = self.text[self.start..self.end].chars().take(64).collect();
         let found = match self.next {
@@ -158,7 +158,7 @@ impl<'a> Lexer<'a> {
         }
     }
 
-    /// What stands between quotes, which are written twice inside; and its length with them.
+    /// Reads a quoted string, in which a quote is escaped by doubling; returns its content and its length with the quotes.
     fn quoted(&self, rest: &str, quote: char) -> Result<(String, usize)> {
         let mut inner = String::new();
         let mut chars = rest.char_indices().skip(1).peekable();
@@ -173,7 +173,7 @@ impl<'a> Lexer<'a> {
     }
 }
 
-/// How many bytes at the start are part of a token.
+/// Byte length of the longest prefix whose characters satisfy `part`.
 fn length(rest: &str, part: impl Fn(usize, char) -> bool) -> usize {
     let end = rest.char_indices().find(|(at, found)| !part(*at, *found));
     end.map_or(rest.len(), |(at, _)| at)

@@ -1,7 +1,7 @@
-//! Missing values in filters that are text, as in SQL: a test of one is neither true nor false, and so is its `NOT`.
+//! SQL null semantics for text filters: a predicate on a missing value is unknown, and so is its negation.
 //!
-//! The operators of the other form know two values, and some match what is missing. A filter of three is lowered to one
-//! of two: it says where the text is true, and where it is false beneath a `NOT`.
+//! The JSON operators are two-valued, and some match missing values. A three-valued filter is lowered to a two-valued one
+//! that matches where the expression is true or, under a `NOT`, where it is false.
 
 use crate::types::document::RawValue;
 use crate::types::filter::{CompareOp, Filter};
@@ -11,7 +11,7 @@ pub(super) fn where_true(filter: Filter) -> Filter {
     lower(filter, true)
 }
 
-/// Matches the rows for which a filter has the `wanted` value. Recursion is as deep as the filter.
+/// Builds a filter for the rows where `filter` evaluates to `wanted`. Recursion is bounded by the filter's depth.
 fn lower(filter: Filter, wanted: bool) -> Filter {
     let all = |children: Vec<Filter>| {
         let children = children.into_iter();
@@ -28,13 +28,13 @@ fn lower(filter: Filter, wanted: bool) -> Filter {
 
 fn lower_test(test: Filter, wanted: bool) -> Filter {
     let attribute = match &test {
-        // `IS NULL` and `IS NOT NULL` are true or false of every row.
+        // `IS NULL` and `IS NOT NULL` are never unknown.
         Filter::Compare {
             op: CompareOp::Eq | CompareOp::NotEq,
             value: RawValue::Null,
             ..
         } => None,
-        // No order holds with `NULL`, nor its opposite: less than missing is nothing.
+        // An ordering comparison with `NULL` is always unknown; `Lt null` matches nothing.
         Filter::Compare {
             attribute,
             value: RawValue::Null,
@@ -46,7 +46,7 @@ fn lower_test(test: Filter, wanted: bool) -> Filter {
                 value: RawValue::Null,
             };
         }
-        // Nothing is compared: `IN ()` is false of every row.
+        // `IN ()` compares nothing and is false for every row.
         Filter::In { values, .. } if values.is_empty() => None,
         Filter::Compare { attribute, .. }
         | Filter::In { attribute, .. }
