@@ -1,4 +1,4 @@
-//! Environment variables that other projects define: those of the cloud providers and of OpenTelemetry.
+//! Environment variables defined by cloud providers and OpenTelemetry.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ const PREFIXES: [&str; 6] = [
     "IDENTITY_ENDPOINT",
 ];
 
-/// The variables of cloud providers and of OpenTelemetry. An empty one counts as unset, and no value is printed.
+/// Cloud provider and OpenTelemetry variables. Empty values count as unset; values are never printed.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Environment(BTreeMap<String, Secret>);
 
@@ -23,7 +23,7 @@ impl Environment {
         self.0.get(name).map(Secret::expose)
     }
 
-    /// Whether a variable is `true`, in any letter case.
+    /// Whether a variable is `true`, ignoring case.
     pub fn is_true(&self, name: &str) -> bool {
         self.get(name)
             .is_some_and(|value| value.eq_ignore_ascii_case("true"))

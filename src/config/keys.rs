@@ -1,14 +1,14 @@
-//! The table of keys: the one list that file, environment and flags are checked against.
+//! The key table that the file, the environment and flags are checked against.
 
 use super::Settings;
 use super::source::Given;
 use super::values::Value;
 
-/// One key.
+/// A configuration key.
 pub(super) struct Key {
     /// `section.key`.
     pub(super) name: &'static str,
-    /// Sets the field. Errors: what was expected, and what was found instead.
+    /// Sets the field. Errors: a type mismatch.
     pub(super) set: fn(&mut Settings, &Given) -> Result<(), Mismatch>,
 }
 
@@ -35,7 +35,7 @@ macro_rules! keys {
     };
 }
 
-/// All keys, in the order of the file.
+/// All keys, in file order.
 pub(super) const KEYS: &[Key] = keys![
     server.listen,
     server.max_body_bytes,
@@ -103,7 +103,7 @@ pub(super) fn find(name: &str) -> Option<&'static Key> {
     KEYS.iter().find(|key| key.name == name)
 }
 
-/// Returns the known name nearest to `unknown`, each known name first written by `spell`; case is ignored.
+/// Returns the known name closest to `unknown`, ignoring case. Known names are formatted with `spell`.
 pub(super) fn nearest(unknown: &str, spell: impl Fn(&str) -> String) -> String {
     let unknown = lower_start(unknown);
     KEYS.iter()
@@ -112,7 +112,7 @@ pub(super) fn nearest(unknown: &str, spell: impl Fn(&str) -> String) -> String {
         .unwrap_or_default()
 }
 
-/// Bounds the cost of the distance, which is quadratic, on a name of any length.
+/// Truncates and lowercases a name, bounding the quadratic cost of the edit distance.
 fn lower_start(name: &str) -> String {
     name.chars().take(100).collect::<String>().to_lowercase()
 }

@@ -1,4 +1,4 @@
-//! Defaults, then the file, then the environment, then flags; every problem is reported, not the first.
+//! Loads defaults, then the file, the environment and flags. Reports all problems at once.
 
 use std::ffi::OsString;
 use std::io::Read;
@@ -8,10 +8,10 @@ use super::source::{Assignment, Given, Place};
 use super::{LogSettings, Settings, keys, source, validate};
 use crate::error::{Error, ErrorKind, Result};
 
-/// The file that is read if it exists and no other is named, relative to the working directory.
+/// The default settings file, relative to the working directory. Read only if it exists.
 pub const DEFAULT_FILE: &str = "config/elacsym.toml";
 
-/// Largest file accepted, bytes: every key with a paragraph of comment takes a tenth of it.
+/// Maximum file size, bytes: ten times a file with a paragraph of comment per key.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// Resolves the settings of this process: `file` (which must exist) or the default file if there is one,
@@ -28,7 +28,7 @@ pub fn load(file: Option<&Path>, flags: &[(String, String)]) -> Result<Settings>
     resolve(file, environment(), flags)
 }
 
-/// Resolves settings from what the sources say: (path, text) of the file, variables, flags. Pure.
+/// Resolves settings from the file's (path, text), environment variables and flags. Pure.
 ///
 /// Errors: as `load`.
 pub fn resolve(
@@ -61,7 +61,7 @@ pub fn resolve(
     for assignment in &assignments {
         problems.extend(apply(&mut settings, assignment).err());
     }
-    // Rules between keys would only repeat in other words what is wrong with a key.
+    // Cross-key validation would only restate the errors of individual keys.
     if problems.is_empty() {
         problems = validate::violations(&settings);
     }
@@ -71,7 +71,7 @@ pub fn resolve(
     }
 }
 
-/// Whether `RUST_LOG` has to stand back. The sample file names every key, so that a default in a file says nothing.
+/// Whether the assignment overrides `RUST_LOG`. A default value in a file does not, since the sample file lists every key.
 fn sets_level(assignment: &Assignment) -> bool {
     let is_default = assignment.given.text() == Some(LogSettings::default().level.as_str());
     let in_file = matches!(assignment.place, Place::File { .. });
@@ -136,7 +136,7 @@ fn refusal(problems: &[String]) -> Option<Error> {
     Some(problems.iter().fold(error, add))
 }
 
-/// The whole text of the file, or `None` where the default file does not exist.
+/// Reads the file; `None` if the default file does not exist.
 fn read_file(file: Option<&Path>) -> Result<Option<String>> {
     let path = file.unwrap_or(Path::new(DEFAULT_FILE));
     let refuse = |message: String| Error::new(ErrorKind::InvalidRequest, "invalid_config", message);

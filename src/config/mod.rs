@@ -1,8 +1,8 @@
-//! The settings of a node: resolved once at start, then immutable.
+//! Node settings: resolved once at startup, then immutable.
 //!
-//! Owns: every key with its default, the order of sources (defaults, file, environment, flags), the rules
-//! between keys. Must not know: what the settings are used for, async, HTTP. Only `load.rs` touches a file
-//! or the environment. Read `sections.rs` first, then `load::load`.
+//! Owns: keys and their defaults, source precedence (defaults, file, environment, flags), cross-key validation.
+//! Must not know: what the settings are used for, async, HTTP. Only `load.rs` touches a file or the environment.
+//! Read `sections.rs` first, then `load::load`.
 
 mod environment;
 mod keys;
@@ -26,47 +26,47 @@ pub use sections::{
 };
 pub use values::{Freshness, KeyDigest, LogFormat, Secret};
 
-/// The resolved, immutable whole. Serialises in the shape of the file, secrets replaced.
+/// The resolved, immutable settings. Serialises in the shape of the file, with secrets redacted.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]
 pub struct Settings {
-    /// The HTTP edge.
+    /// The HTTP server.
     pub server: ServerSettings,
     /// The bucket.
     pub storage: StorageSettings,
-    /// Who may call.
+    /// Authentication.
     pub auth: AuthSettings,
-    /// What is logged, and how.
+    /// Logging.
     pub log: LogSettings,
-    /// The series of `/metrics`.
+    /// The `/metrics` endpoint.
     pub metrics: MetricsSettings,
     /// CPU work.
     pub compute: ComputeSettings,
     /// The commit log.
     pub wal: WalSettings,
-    /// Rows that are committed but in no segment yet.
+    /// Committed, unflushed rows.
     pub tail: TailSettings,
-    /// When rows move from the log into segments.
+    /// Flush triggers.
     pub flush: FlushSettings,
     /// Bulk loads.
     pub bulk: BulkSettings,
-    /// What stays of the past.
+    /// Retention of historical states.
     pub retention: RetentionSettings,
-    /// When segments are merged.
+    /// Segment merging.
     pub compaction: CompactionSettings,
-    /// When what nothing refers to is deleted.
+    /// Garbage collection.
     pub gc: GcSettings,
-    /// What a node does without being asked.
+    /// Background maintenance.
     pub background: BackgroundSettings,
-    /// Memory and disk for what is read from segments.
+    /// The segment cache.
     pub cache: CacheSettings,
-    /// Admission of queries.
+    /// Query admission.
     pub query: QuerySettings,
-    /// Variables of the cloud providers and of OpenTelemetry.
+    /// Cloud provider and OpenTelemetry variables.
     #[serde(skip)]
     pub environment: Environment,
 }
 
-/// The names of all keys, `section.key`, in the order of the file.
+/// The names of all keys as `section.key`, in file order.
 pub fn key_names() -> impl Iterator<Item = &'static str> {
     keys::KEYS.iter().map(|key| key.name)
 }

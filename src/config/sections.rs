@@ -1,4 +1,4 @@
-//! One struct per section: each field with its unit and the reason of its default.
+//! The settings sections. Each field documents its unit and the reason for its default.
 
 use std::net::{Ipv4Addr, SocketAddr};
 
@@ -7,21 +7,21 @@ use serde::Serialize;
 use super::values::{Freshness, KeyDigest, LogFormat, Secret};
 use crate::types::limits;
 
-/// `[server]`: the HTTP edge.
+/// `[server]`: the HTTP server.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct ServerSettings {
-    /// Address and port. Default 127.0.0.1:3000: a first start opens nothing to the network.
+    /// Address and port. Default 127.0.0.1:3000: not exposed to the network.
     pub listen: SocketAddr,
-    /// Largest request body, bytes, as sent and decoded. Default: the hard limit, which it may not exceed.
+    /// Maximum request body size, bytes, both as sent and decoded. Default: the hard limit, which it may not exceed.
     pub max_body_bytes: u64,
-    /// Memory for all request bodies at once, for what they are parsed into and for large answers, bytes. Default 1 GiB: a body of
-    /// the largest size, parsed into up to three times its bytes.
+    /// Memory budget for in-flight request bodies, their parsed form and large responses, bytes. Default 1 GiB: one
+    /// maximum-size body, which parses into up to three times its size.
     pub max_inflight_body_bytes: u64,
-    /// Time for one request, milliseconds. Default 60 s: a cold query over a large namespace takes seconds.
+    /// Request timeout, milliseconds. Default 60 s: a cold query over a large namespace takes seconds.
     pub request_timeout_ms: u64,
-    /// Time for open requests to end at shutdown, milliseconds. Default 20 s: orchestrators kill after 30 s.
+    /// Time to drain in-flight requests at shutdown, milliseconds. Default 20 s: orchestrators kill after 30 s.
     pub shutdown_grace_ms: u64,
-    /// Requests that take longer are logged, milliseconds. Default 500: rare on a warm node.
+    /// Threshold for logging slow requests, milliseconds. Default 500: rare on a warm node.
     pub slow_request_ms: u64,
 }
 
@@ -38,10 +38,10 @@ impl Default for ServerSettings {
     }
 }
 
-/// `[storage]`: the bucket and how patiently it is asked.
+/// `[storage]`: the bucket, timeouts and retries.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct StorageSettings {
-    /// Bucket URL with an optional prefix, or a plain path. Default `./elacsym-data`: works at once.
+    /// Bucket URL with an optional prefix, or a plain path. Default `./elacsym-data`: needs no setup.
     pub url: String,
     /// Endpoint of a compatible store. Default none: the provider's own.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -57,15 +57,15 @@ pub struct StorageSettings {
     pub secret_access_key: Option<Secret>,
     /// Whether a plain `http://` endpoint is accepted. Default no: keys and rows would travel in the clear.
     pub allow_http: bool,
-    /// Whether the cloud's instance metadata service is asked where no credentials are set. Default yes: roles work at once.
+    /// Whether to query the instance metadata service if no credentials are set. Default yes: roles need no setup.
     pub instance_metadata: bool,
     /// Whether a directory on a network file system is accepted. Default no: it is safe for one machine only.
     pub allow_network_fs: bool,
-    /// Longest wait for a reply or its next part, milliseconds; an upload gets a second more for each MiB. Default 30 s.
+    /// Timeout for a response or its next chunk, milliseconds; uploads get an extra second per MiB. Default 30 s.
     pub request_timeout_ms: u64,
-    /// Most attempts of one operation that is safe to repeat. Default 5: rides out a throttled second.
+    /// Maximum attempts per idempotent operation. Default 5: rides out a second of throttling.
     pub retry_max_tries: u32,
-    /// Time for all attempts together, milliseconds. Default 30 s: below the request timeout of the server.
+    /// Time budget for all attempts, milliseconds. Default 30 s: below the server's request timeout.
     pub retry_budget_ms: u64,
 }
 
@@ -87,21 +87,21 @@ impl Default for StorageSettings {
     }
 }
 
-/// `[auth]`: who may call.
+/// `[auth]`: authentication.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]
 pub struct AuthSettings {
-    /// SHA-256 of each valid key. Default none: then the node only listens on a loopback address.
+    /// SHA-256 of each valid key. Default none, which restricts the node to a loopback address.
     pub key_digests: Vec<KeyDigest>,
 }
 
-/// `[log]`: what goes to standard error.
+/// `[log]`: logging to standard error.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct LogSettings {
     /// Level, or a list of `target=level`. Default `info`: a few lines per job, none per request.
     pub level: String,
-    /// Lines for people or for machines. Default `text`.
+    /// Output format. Default `text`.
     pub format: LogFormat,
-    /// `RUST_LOG` of the environment, which takes the place of `level` where that is not set.
+    /// The `RUST_LOG` variable, used if `level` is not set.
     #[serde(skip)]
     pub rust_log: Option<String>,
 }
@@ -116,24 +116,25 @@ impl Default for LogSettings {
     }
 }
 
-/// `[metrics]`: the series of `/metrics`.
+/// `[metrics]`: the `/metrics` endpoint.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]
 pub struct MetricsSettings {
-    /// Whether the twenty busiest namespaces get series of their own. Default no: `/metrics` needs no key, and would show their names.
+    /// Whether the twenty busiest namespaces get their own series. Default no: `/metrics` needs no key and would expose
+    /// their names.
     pub per_namespace: bool,
 }
 
-/// What leaves the choice of instructions to the program.
+/// Selects the instruction set automatically.
 pub const AUTO: &str = "auto";
 
 /// `[compute]`: CPU work.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct ComputeSettings {
-    /// Threads that compute for requests. Default 0: as many as there are cores.
+    /// Compute threads for requests. Default 0: one per core.
     pub threads: usize,
-    /// Threads for what nobody waits for, such as flushes, at lower priority. Default 0: half as many as there are cores.
+    /// Low-priority threads for background work such as flushes. Default 0: half the cores.
     pub background_threads: usize,
-    /// The instruction set of distances. Default `auto`: the fastest that this processor has.
+    /// Instruction set for distance kernels. Default `auto`: the fastest the CPU supports.
     pub instructions: String,
 }
 
@@ -150,9 +151,9 @@ impl Default for ComputeSettings {
 /// `[wal]`: the commit log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct WalSettings {
-    /// When the anchor check may be skipped. Default `auto`: on stores that tell their own clock.
+    /// Policy for skipping the anchor check. Default `auto`: only on stores that report their clock.
     pub freshness: Freshness,
-    /// Format level of what is written. Default 3, the newest: with 2, servers of older versions read it too.
+    /// Format level to write. Default 3, the newest; older servers can read level 2.
     pub format_level: u16,
 }
 
@@ -165,14 +166,14 @@ impl Default for WalSettings {
     }
 }
 
-/// `[tail]`: memory for rows that are committed but in no segment yet.
+/// `[tail]`: memory for committed, unflushed rows.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct TailSettings {
-    /// Bytes of one namespace from which its writes are slowed down. Default 128 MiB: two flushes behind.
+    /// Tail size at which a namespace's writes are throttled, bytes. Default 128 MiB: two flushes behind.
     pub slow_bytes: u64,
-    /// Bytes of one namespace from which its writes are refused. Default 256 MiB: queries scan the tail.
+    /// Tail size at which a namespace's writes are rejected, bytes. Default 256 MiB: queries scan the tail.
     pub max_bytes: u64,
-    /// Bytes of all namespaces together. Default 0: a quarter of the memory, the rest is for queries.
+    /// Limit for all tails combined, bytes. Default 0: a quarter of memory, leaving the rest for queries.
     pub node_bytes: u64,
 }
 
@@ -187,8 +188,8 @@ impl Default for TailSettings {
 }
 
 impl TailSettings {
-    /// Returns the bytes all tails may take on a node with `memory_bytes` of memory: `node_bytes`, or a
-    /// quarter of the memory where that is 0, and never less than one full tail.
+    /// Returns the budget for all tails on a node with `memory_bytes` of memory: `node_bytes`, or a quarter of memory
+    /// if that is 0. Never less than one full tail.
     pub fn node_bytes_of(&self, memory_bytes: u64) -> u64 {
         match self.node_bytes {
             0 => (memory_bytes / 4).max(self.max_bytes),
@@ -197,20 +198,20 @@ impl TailSettings {
     }
 }
 
-/// `[flush]`: when rows move from the log into segments.
+/// `[flush]`: flush triggers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct FlushSettings {
-    /// Tail memory of one namespace from which it is flushed, bytes. Default 64 MiB: a segment worth reading.
+    /// Tail size that triggers a flush, bytes. Default 64 MiB: large enough for an efficient segment.
     pub bytes: u64,
-    /// Commits after the last flush from which a namespace is flushed: what an open reads. Default 0: 2,048
-    /// in stores over HTTP, 16,384 on a local disk.
+    /// Unflushed commits that trigger a flush, which bounds log replay on open. Default 0: 2,048 for HTTP stores,
+    /// 16,384 on a local disk.
     pub slots: u64,
-    /// How long after a write a namespace is flushed at the latest, milliseconds. Default 1 h.
+    /// Maximum delay between a write and its flush, milliseconds. Default 1 h.
     pub age_ms: u64,
-    /// Newest blocks of a log that stay though they are flushed. Default 2: nodes that lag catch up by them.
+    /// Newest log blocks retained after a flush. Default 2: lagging nodes catch up from them.
     pub keep_blocks: u64,
-    /// How long another node's claim to flush is respected at first, milliseconds; doubled, up to a minute, each
-    /// time that taking one back led to no flush. Default 5 s: longer than most flushes take.
+    /// Initial timeout for another node's flush claim, milliseconds; doubles, up to a minute, whenever revoking a claim
+    /// does not lead to a flush. Default 5 s: longer than most flushes.
     pub claim_patience_ms: u64,
 }
 
@@ -229,7 +230,7 @@ impl Default for FlushSettings {
 /// `[bulk]`: bulk loads.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct BulkSettings {
-    /// Memory for the segments that all bulk loads buffer and write, bytes. Default 512 MiB: two segments of 42 MiB of rows.
+    /// Memory budget for segments buffered and written by bulk loads, bytes. Default 512 MiB: two segments of 42 MiB of rows.
     pub memory_bytes: u64,
 }
 
@@ -241,11 +242,11 @@ impl Default for BulkSettings {
     }
 }
 
-/// `[retention]`: what stays of the past.
+/// `[retention]`: retention of historical states.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct RetentionSettings {
-    /// How long a state can be had after the next one has come, milliseconds. Default 1 h: long enough to read all pages
-    /// of an answer; the log of that time stays in the store.
+    /// Time a superseded state stays readable, milliseconds; the log is retained as long. Default 1 h: enough to page
+    /// through a result.
     pub history_ms: u64,
 }
 
@@ -257,27 +258,26 @@ impl Default for RetentionSettings {
     }
 }
 
-/// `[compaction]`: when segments are merged, and rows that are gone leave.
+/// `[compaction]`: merging segments and purging dead rows.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct CompactionSettings {
-    /// Whether the node merges without being asked. Default yes: each query looks into every segment.
+    /// Whether the node merges automatically. Default yes: every query searches every segment.
     pub enabled: bool,
-    /// Segments of about one size that are merged, and the most that one merge takes; 2 to 64. Default 8: a document is
-    /// written again about once each time its namespace has grown eightfold.
+    /// Number of similar-sized segments that triggers a merge, and the maximum inputs per merge; 2 to 64. Default 8: a
+    /// document is rewritten about once per eightfold growth of its namespace.
     pub fan_in: usize,
-    /// Segments smaller than half a whole one, beyond which some are merged whatever their sizes. Default 16.
+    /// Maximum number of segments below half the target size; beyond it they are merged regardless of size. Default 16.
     pub max_segments: usize,
-    /// Logical bytes of a whole segment. Default 256 MiB: a merge takes about three times as much memory.
+    /// Target segment size, logical bytes. Default 256 MiB: a merge needs about three times that in memory.
     pub target_bytes: u64,
-    /// Rows of a whole segment. Default 1,000,000.
+    /// Target rows per segment. Default 1,000,000.
     pub target_rows: u64,
-    /// Share of a segment's rows that are gone from which it is written anew, percent. Default 20: each costs queries
-    /// as much as one that lives.
+    /// Percentage of dead rows at which a segment is rewritten. Default 20: a dead row costs queries as much as a live one.
     pub dead_percent: u64,
-    /// Fewest rows gone for that. Default 1,000: what is small is merged for its size before long.
+    /// Minimum dead rows for such a rewrite. Default 1,000: small segments are soon merged anyway.
     pub dead_rows: u64,
-    /// Most bytes that merges of the node read and write a second; 0 or at least 4 MiB. Default 0: as many as they can, at
-    /// lower priority than queries.
+    /// Node-wide limit on merge reads and writes, bytes per second; 0 or at least 4 MiB. Default 0: unlimited, at lower
+    /// priority than queries.
     pub bytes_per_second: u64,
 }
 
@@ -296,19 +296,19 @@ impl Default for CompactionSettings {
     }
 }
 
-/// `[gc]`: when objects that nothing refers to any more are deleted.
+/// `[gc]`: garbage collection of unreferenced objects.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct GcSettings {
-    /// Whether the node deletes them without being asked. Default yes.
+    /// Whether the node collects garbage automatically. Default yes.
     pub enabled: bool,
-    /// How long after something was replaced they are looked for, and between two looks, milliseconds. Default 15 min:
-    /// two LISTs each, and history keeps them for longer anyway.
+    /// Delay after an object is replaced, and between passes, milliseconds. Default 15 min: a pass costs two LISTs, and
+    /// history retains objects for longer anyway.
     pub interval_ms: u64,
-    /// How long a flush, a merge or a build may take from one file to the next before what it wrote is taken for garbage,
-    /// milliseconds by the store's clock. Default 1 h: one that lives then works in vain.
+    /// Maximum time between two files of a flush, merge or index build before its output counts as garbage,
+    /// milliseconds by the store's clock. Default 1 h: a job still running then loses its work.
     pub claim_grace_ms: u64,
-    /// How long a deleted namespace can be had back, milliseconds by the store's clock; then its objects are deleted.
-    /// Default a day: a mistake is seen by then.
+    /// Time a deleted namespace stays restorable before its objects are deleted, milliseconds by the store's clock.
+    /// Default one day: enough to notice a mistake.
     pub undelete_grace_ms: u64,
 }
 
@@ -323,19 +323,19 @@ impl Default for GcSettings {
     }
 }
 
-/// `[background]`: what a node does without being asked.
+/// `[background]`: background maintenance.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct BackgroundSettings {
-    /// Whether the node looks for rows that other nodes left in logs. Default yes: a node that dies flushes nothing.
+    /// Whether the node looks for rows that other nodes left unflushed. Default yes: a crashed node cannot flush its own.
     pub find: bool,
-    /// Between two looks, milliseconds: one LIST each. Default 10 s: rows wait for an hour, not for seconds.
+    /// Finder interval, milliseconds; each pass costs one LIST. Default 10 s: negligible next to a flush age of an hour.
     pub interval_ms: u64,
-    /// Between two sweeps over all names, milliseconds; 0 for never. Default a day: only lost hints need one.
+    /// Interval between sweeps over all names, milliseconds; 0 disables. Default one day: only needed for lost hints.
     pub sweep_ms: u64,
-    /// Without use for so long, a namespace with nothing to flush is closed, milliseconds; 0 for never. Default
-    /// 10 min: opening it again costs a few requests.
+    /// Idle time after which a fully flushed namespace is closed, milliseconds; 0 disables. Default 10 min: reopening
+    /// costs a few requests.
     pub idle_ms: u64,
-    /// Open namespaces from which idle ones are closed. Default 10,000: some tens of KiB each.
+    /// Number of open namespaces at which idle ones are closed. Default 10,000: each takes tens of KiB.
     pub open_namespaces_max: usize,
 }
 
@@ -351,16 +351,15 @@ impl Default for BackgroundSettings {
     }
 }
 
-/// `[cache]`: memory and disk for what is read from segments.
+/// `[cache]`: the memory and disk tiers of the segment cache.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct CacheSettings {
-    /// Bytes kept: three quarters for blocks, one for footers. Default 0: half of the memory of the machine, or of the
-    /// container where that has a limit: a query whose codes do not fit costs ten times as much.
+    /// Memory cache size, bytes: three quarters for blocks, one for footers. Default 0: half the machine's memory or
+    /// container limit, since a query whose codes do not fit costs ten times as much.
     pub memory_bytes: u64,
-    /// Folder on a local disk for what memory lets go. Default none: in front of a local directory it would save
-    /// nothing, and a server writes nowhere unasked.
+    /// Directory of the disk cache. Default none: it does not help a local store, and the server writes only where configured.
     pub disk_path: Option<String>,
-    /// Most bytes in that folder. Default 10 GiB: room for a hundred times what memory keeps of small namespaces.
+    /// Disk cache size, bytes. Default 10 GiB: a hundred times what memory holds of small namespaces.
     pub disk_bytes: u64,
 }
 
@@ -375,8 +374,7 @@ impl Default for CacheSettings {
 }
 
 impl CacheSettings {
-    /// Returns the bytes the cache may take on a node with `memory_bytes` of memory: `memory_bytes` as
-    /// set, or half of the memory where that is 0.
+    /// Returns the cache size on a node with `memory_bytes` of memory: the configured value, or half of memory if that is 0.
     pub fn memory_bytes_of(&self, memory_bytes: u64) -> u64 {
         match self.memory_bytes {
             0 => (memory_bytes / 2).max(limits::CACHE_BYTES_MIN),
@@ -385,16 +383,16 @@ impl CacheSettings {
     }
 }
 
-/// `[query]`: admission of queries.
+/// `[query]`: query admission.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct QuerySettings {
-    /// Queries that run at once. Default 64: enough to hide store latency, few enough to bound memory.
+    /// Maximum concurrent queries. Default 64: enough to hide store latency, few enough to bound memory.
     pub max_concurrent: usize,
-    /// Longest wait for a turn, milliseconds; then 503, or 429 where one namespace has three quarters of them. Default 800:
-    /// callers would rather retry elsewhere.
+    /// Maximum wait for a permit, milliseconds; then 503, or 429 if the namespace holds three quarters of the permits.
+    /// Default 800: clients are better off retrying elsewhere.
     pub max_queue_ms: u64,
-    /// Memory for the columns and documents that all queries read at once, bytes; a query waits for its part. Default 0: a
-    /// quarter of the memory.
+    /// Memory budget for columns and documents read by running queries, bytes; a query waits for its share. Default 0:
+    /// a quarter of memory.
     pub memory_bytes: u64,
 }
 
@@ -409,8 +407,8 @@ impl Default for QuerySettings {
 }
 
 impl QuerySettings {
-    /// Returns the bytes that queries may read at once on a node with `memory_bytes` of memory: `memory_bytes` as set, or
-    /// a quarter of the memory where that is 0, and never less than a few windows of columns.
+    /// Returns the query budget on a node with `memory_bytes` of memory: the configured value, or if that is 0 a
+    /// quarter of memory but at least a few column windows.
     pub fn memory_bytes_of(&self, memory_bytes: u64) -> u64 {
         match self.memory_bytes {
             0 => (memory_bytes / 4).max(limits::QUERY_BYTES_MIN),

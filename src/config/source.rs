@@ -1,34 +1,34 @@
-//! From what a source says to a list of assignments; no key is known here.
+//! Parses each source into a list of assignments, without interpreting keys.
 
 use std::ffi::{OsStr, OsString};
 
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-/// A value as a source gave it.
+/// A raw value from a source.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Given {
-    /// From the environment or a flag: the key decides what it means.
+    /// Text from the environment or a flag; the key determines its type.
     Untyped(String),
-    /// A string of the file.
+    /// A TOML string.
     Text(String),
-    /// An integer of the file.
+    /// A TOML integer.
     Integer {
         /// Digits with an optional sign.
         digits: String,
-        /// Their base.
+        /// The base of `digits`.
         radix: u32,
     },
-    /// A boolean of the file.
+    /// A TOML boolean.
     Boolean(bool),
-    /// A list of strings of the file.
+    /// A TOML array of strings.
     List(Vec<String>),
-    /// Something no key takes: the name of its type.
+    /// The name of an unsupported type.
     Other(&'static str),
 }
 
 impl Given {
-    /// The value as text, where it is text.
+    /// Returns the value if it is text.
     pub(super) fn text(&self) -> Option<&str> {
         match self {
             Self::Untyped(text) | Self::Text(text) => Some(text),
@@ -36,7 +36,7 @@ impl Given {
         }
     }
 
-    /// The value for an error message: at most its first 80 characters, only its type if not `shown`.
+    /// Describes the value for an error message: its first 80 characters if `shown`, otherwise only its type.
     pub(super) fn describe(&self, shown: bool) -> String {
         let (kind, value) = match self {
             Self::Untyped(text) | Self::Text(text) => ("text", text.clone()),
@@ -53,50 +53,50 @@ impl Given {
     }
 }
 
-/// One key set by one source.
+/// A key set by a source.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Assignment {
-    /// `section.key`, perhaps unknown.
+    /// `section.key`, possibly unknown.
     pub(super) name: String,
-    /// Where it was said, for messages.
+    /// The origin, for messages.
     pub(super) place: Place,
     /// The value.
     pub(super) given: Given,
 }
 
-/// Where an assignment was said.
+/// The origin of an assignment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Place {
     /// A line of the file, counted from 1.
     File { path: String, line: usize },
-    /// A variable of the environment.
+    /// An environment variable.
     Environment { variable: String },
-    /// A flag of the command line.
+    /// A command-line flag.
     Flag,
 }
 
-/// Names of variables that tests use and that are no settings.
+/// Prefix of test variables, which are not settings.
 const TEST_PREFIX: &str = "ELACSYM_TEST_";
-/// Folders of data that tests and benches read; never a section either.
+/// Prefix of variables naming test and benchmark data directories; not settings either.
 const DATA_PREFIX: &str = "ELACSYM_DATA_";
 const PREFIX: &str = "ELACSYM_";
-/// Variables of clients: which server they talk to, and with which key.
+/// Client variables: the server URL and API key.
 const CLIENT: [&str; 2] = ["ELACSYM_URL", "ELACSYM_API_KEY"];
-/// Log filter of Rust programs.
+/// The conventional Rust log filter.
 const RUST_LOG: &str = "RUST_LOG";
 
-/// Returns the environment's name of a key.
+/// Returns the environment variable for a key.
 pub(super) fn variable_of(name: &str) -> String {
     format!("{PREFIX}{}", name.replace('.', "__").to_uppercase())
 }
 
-/// Returns `RUST_LOG`; `None` where it is empty or not there.
+/// Returns `RUST_LOG`; `None` if empty or unset.
 pub(super) fn rust_log(environment: &[(OsString, OsString)]) -> Option<String> {
     let (_, filter) = environment.iter().find(|(name, _)| name == RUST_LOG)?;
     Some(filter.to_string_lossy().into_owned()).filter(|filter| !filter.trim().is_empty())
 }
 
-/// Whether Kubernetes made the variable: a pod has some for each service beside it, and one may be called `elacsym`.
+/// Whether the variable is a Kubernetes service link. Pods get them for every service, and one may be named `elacsym`.
 fn is_service_link(variable: &str, value: &OsStr) -> bool {
     let is_address = value.to_str().is_some_and(|value| value.contains("://"));
     variable.ends_with("_SERVICE_HOST")
@@ -106,8 +106,8 @@ fn is_service_link(variable: &str, value: &OsStr) -> bool {
         || (variable.ends_with("_PORT") && is_address)
 }
 
-/// Reads the variables that begin with `ELACSYM_`, sorted by name. A variable whose name is not that of
-/// some key, letter by letter, keeps its own name and so turns out unknown.
+/// Reads the `ELACSYM_` variables, sorted by name. A variable not spelled exactly like a key keeps its own name and is
+/// later reported as unknown.
 pub(super) fn from_environment(
     environment: impl IntoIterator<Item = (OsString, OsString)>,
 ) -> Vec<Assignment> {
@@ -146,7 +146,7 @@ pub(super) fn from_environment(
     assignments
 }
 
-/// Reads `(section.key, value)` pairs of the command line.
+/// Reads `(section.key, value)` pairs from the command line.
 pub(super) fn from_flags(flags: &[(String, String)]) -> Vec<Assignment> {
     let assignment = |(name, value): &(String, String)| Assignment {
         name: name.clone(),
@@ -156,8 +156,7 @@ pub(super) fn from_flags(flags: &[(String, String)]) -> Vec<Assignment> {
     flags.iter().map(assignment).collect()
 }
 
-/// Parses a file. Errors: one sentence with the line. The text of the file is never quoted, it may hold
-/// a secret.
+/// Parses a file. Errors: a message with the line number. Never quotes the file, which may contain secrets.
 pub(super) fn from_file(path: &str, text: &str) -> Result<Vec<Assignment>, String> {
     let document = DeTable::parse(text).map_err(|error| {
         let line = line_of(text, error.span().map_or(0, |span| span.start));

@@ -19,7 +19,7 @@ fn from_flag(name: &str, value: &str) -> Result<Settings> {
     resolve(None, [], &[(name.to_owned(), value.to_owned())])
 }
 
-/// Asserts that the settings are refused in words that hold all `parts`.
+/// Asserts that the settings are rejected with a message containing all `parts`.
 fn refused(result: Result<Settings>, parts: &[&str]) {
     let error = result.expect_err("the settings must be refused");
     assert_eq!(error.code(), "invalid_config");
@@ -390,7 +390,7 @@ fn variables_of_clients_and_of_kubernetes_are_ignored() {
     let variables = [
         ("ELACSYM_URL", "http://127.0.0.1:3000"),
         ("ELACSYM_API_KEY", "hunter2"),
-        // What a pod has where a service is called `elacsym`, or `elacsym-gateway`.
+        // Kubernetes service links for `elacsym` and `elacsym-gateway`.
         ("ELACSYM_SERVICE_HOST", "10.0.0.1"),
         ("ELACSYM_SERVICE_PORT", "3000"),
         ("ELACSYM_SERVICE_PORT_HTTP", "3000"),

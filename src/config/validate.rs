@@ -1,4 +1,4 @@
-//! The rules between keys. All violations are reported at once.
+//! Cross-key validation. Reports all violations at once.
 
 use super::{
     AuthSettings, CacheSettings, CompactionSettings, ServerSettings, Settings, StorageSettings,
@@ -6,10 +6,10 @@ use super::{
 };
 use crate::types::limits;
 
-/// More threads than any machine has cores: such a number is a mistake.
+/// Sanity limit on thread counts, above any machine's core count.
 const THREADS_MAX: usize = 4_096;
 
-/// Returns one sentence for each rule that the settings break.
+/// Returns one message per violated rule.
 pub fn violations(settings: &Settings) -> Vec<String> {
     let mut found = Vec::new();
     check_positive(settings, &mut found);

@@ -1,4 +1,4 @@
-//! The types of values, and how each is read from what a source gives.
+//! Value types and their parsers.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -7,22 +7,22 @@ use serde::{Serialize, Serializer};
 
 use super::source::Given;
 
-/// How log lines look.
+/// The log output format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum LogFormat {
-    /// For people.
+    /// Human-readable text.
     #[default]
     Text,
-    /// One JSON object a line.
+    /// A JSON object per line.
     Json,
 }
 
-/// When the check that a commit's block still exists may be skipped.
+/// Policy for skipping the anchor check, which confirms that a commit's block still exists.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Freshness {
-    /// By kind of store: skipped where the store tells its own clock and the last proof is recent.
+    /// Skipped if the store reports its clock and the last proof is fresh.
     #[default]
     Auto,
     /// Never skipped.
@@ -39,7 +39,7 @@ impl Secret {
         Self(secret.into())
     }
 
-    /// The secret itself, for the one place that signs with it.
+    /// Returns the plaintext, for request signing.
     pub fn expose(&self) -> &str {
         &self.0
     }
@@ -60,18 +60,17 @@ impl Serialize for Secret {
 /// The SHA-256 of an API key, with an optional name for logs: `name:64 hex digits`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyDigest {
-    /// What logs call the key.
+    /// The key's name in logs.
     pub name: Option<String>,
     /// SHA-256 of the key's bytes.
     pub sha256: [u8; 32],
 }
 
 impl KeyDigest {
-    /// Longest name, bytes: it is repeated on log lines.
+    /// Maximum name length, bytes: the name is repeated on log lines.
     const NAME_BYTES_MAX: usize = 64;
 
-    /// Parses `[name:]digest`; `None` where the digest is not 64 hex digits or the name is not made of
-    /// 1 to 64 characters of `A-Z a-z 0-9 - _ .`.
+    /// Parses `[name:]digest`; `None` unless the digest is 64 hex digits and the name 1 to 64 characters of `A-Z a-z 0-9 - _ .`.
     pub fn parse(text: &str) -> Option<Self> {
         let (name, digits) = match text.trim().rsplit_once(':') {
             Some((name, digits)) => (Some(name), digits),
@@ -119,13 +118,13 @@ fn decode_hex(digits: &str) -> Option<[u8; 32]> {
     Some(bytes)
 }
 
-/// A type that a key may have.
+/// The type of a setting.
 pub(super) trait Value: Sized {
-    /// What an error says was expected.
+    /// Description of the type, for errors.
     const EXPECTED: &'static str;
     /// Whether an error may show the value that was found.
     const SHOWN: bool = true;
-    /// Reads a value; `None` where it does not fit.
+    /// Parses a value; `None` on a mismatch.
     fn read(given: &Given) -> Option<Self>;
 }
 
@@ -195,7 +194,7 @@ impl Value for Freshness {
     }
 }
 
-/// An empty text unsets: compose files pass variables that are not set as empty ones.
+/// An empty string means unset: Compose passes unset variables as empty strings.
 impl Value for Option<String> {
     const EXPECTED: &'static str = String::EXPECTED;
     fn read(given: &Given) -> Option<Self> {

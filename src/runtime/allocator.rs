@@ -1,23 +1,23 @@
-//! Allocator tuning: freed memory returns to the system soon, and only long-lived indexes lie in huge pages.
+//! Allocator tuning: returns freed memory to the OS promptly, and uses huge pages only for long-lived indexes.
 #![allow(unsafe_code)]
 
 use libmimalloc_sys::{mi_option_set_default, mi_option_t};
 
-/// `mi_option_purge_delay` of `mimalloc.h`, which the bindings do not name.
+/// `mi_option_purge_delay` from `mimalloc.h`, which the bindings do not export.
 const PURGE_DELAY: mi_option_t = 15;
 
-/// Makes mimalloc return freed memory after 10 ms, unless `MIMALLOC_PURGE_DELAY` is set. Its default of a second nearly doubles
-/// the memory of a load. To be called before a thread is started.
+/// Makes mimalloc purge freed memory after 10 ms, unless `MIMALLOC_PURGE_DELAY` is set. The default of one second
+/// nearly doubles memory use during a load. Call before spawning threads.
 pub fn configure() {
     // SAFETY: takes plain numbers, and checks the option's range.
     unsafe { mi_option_set_default(PURGE_DELAY, 10) };
 }
 
-/// Moves an array that is read at random into transparent huge pages, which spare most TLB misses. Best effort; takes as long as a copy.
+/// Moves a randomly accessed array into transparent huge pages to avoid most TLB misses. Best effort; as slow as a copy.
 #[cfg(target_os = "linux")]
 pub fn use_huge_pages(array: &[u8]) {
     const HUGE_PAGE: usize = 2 << 20;
-    /// Of Linux 6.1. Older kernels collapse pages in the background.
+    /// Requires Linux 6.1. Older kernels collapse pages in the background.
     const MADV_COLLAPSE: libc::c_int = 25;
     // A collapse would override the administrator's choice.
     let is_allowed = || {

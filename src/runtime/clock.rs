@@ -52,7 +52,7 @@ impl Clock for SystemClock {
     }
 }
 
-/// A clock that only moves when told: for tests and simulation.
+/// A manually advanced clock, for tests and simulation.
 #[derive(Debug, Default)]
 pub struct ManualClock {
     now_ms: AtomicI64,
@@ -60,7 +60,7 @@ pub struct ManualClock {
 }
 
 impl ManualClock {
-    /// Makes a clock that shows `now`; its monotonic side starts at 0.
+    /// Creates a clock with wall time `now` and monotonic time 0.
     pub fn new(now: Timestamp) -> Self {
         Self {
             now_ms: AtomicI64::new(now.0),
@@ -68,14 +68,14 @@ impl ManualClock {
         }
     }
 
-    /// Lets `ms` milliseconds pass on both sides.
+    /// Advances wall and monotonic time by `ms` milliseconds.
     pub fn advance_ms(&self, ms: u64) {
         let wall_ms = i64::try_from(ms).unwrap_or(i64::MAX);
         self.now_ms.fetch_add(wall_ms, Ordering::SeqCst);
         self.monotonic_ms.fetch_add(ms, Ordering::SeqCst);
     }
 
-    /// Sets the wall side alone, as an administrator or a time server would: it may run backwards.
+    /// Sets only the wall time, possibly backwards, as NTP or an administrator would.
     pub fn set_now(&self, now: Timestamp) {
         self.now_ms.store(now.0, Ordering::SeqCst);
     }
@@ -91,13 +91,12 @@ impl Clock for ManualClock {
     }
 }
 
-/// The randomness of the operating system.
+/// The operating system's RNG.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct OsEntropy;
 
 impl Entropy for OsEntropy {
-    /// Panics where the operating system has no randomness to give: a predictable nonce would break the
-    /// proof that a slot is one's own, so there is no way to go on.
+    /// Panics if the OS provides no randomness: a predictable nonce could not prove ownership of a slot.
     #[allow(
         clippy::disallowed_methods,
         reason = "the one place that reads randomness"
@@ -109,7 +108,7 @@ impl Entropy for OsEntropy {
     }
 }
 
-/// The same numbers for the same seed and order of calls: for tests and simulation.
+/// A deterministic RNG, for tests and simulation.
 #[derive(Debug)]
 pub struct SeededEntropy {
     state: AtomicU64,
@@ -123,7 +122,7 @@ impl SeededEntropy {
         }
     }
 
-    /// One step of splitmix64: a counter in steps of the golden ratio, then a bijective mix.
+    /// Advances SplitMix64: a golden-ratio counter followed by a bijective mix.
     ///
     /// Source: Steele, Lea, Flood, Fast Splittable Pseudorandom Number Generators (2014).
     fn next_u64(&self) -> u64 {
@@ -142,7 +141,7 @@ impl Entropy for SeededEntropy {
     }
 }
 
-/// Waits `ms` milliseconds of the runtime's time. Cancel safe: nothing changes.
+/// Sleeps for `ms` milliseconds of runtime time. Cancel safe.
 #[allow(
     clippy::disallowed_methods,
     reason = "the one place that waits for time"
@@ -151,7 +150,7 @@ pub async fn sleep_ms(ms: u64) {
     tokio::time::sleep(Duration::from_millis(ms)).await;
 }
 
-/// Awaits `future` for at most `ms` milliseconds; `None` where it was not done and has been dropped.
+/// Awaits `future` for at most `ms` milliseconds; on timeout drops it and returns `None`.
 pub async fn within_ms<F: Future>(ms: u64, future: F) -> Option<F::Output> {
     tokio::time::timeout(Duration::from_millis(ms), future)
         .await

@@ -1,4 +1,4 @@
-//! The CPU pool: futures never compute for long, they hand the work to these threads.
+//! The CPU pool, to which futures offload long computations.
 
 use std::any::Any;
 use std::collections::VecDeque;
@@ -13,36 +13,35 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use crate::error::{Error, Result};
 
-/// Jobs waiting per thread: enough that no thread idles, few enough that memory is bounded. Callers
-/// beyond it wait in their own futures.
+/// Queue capacity per thread: keeps threads busy while bounding memory. Further callers wait asynchronously.
 const QUEUE_JOBS_PER_THREAD: usize = 16;
 
-/// Work that looks at no more bytes than this is done sooner than it is handed to another thread and back.
+/// Input size up to which running inline is faster than a round trip to another thread.
 const SMALL_BYTES: u64 = 64 << 10;
 
-/// How far threads in the background stand back: at 10 they get a tenth of what another thread gets, if there is one.
+/// The `nice` value of background threads: under contention they get a tenth of a normal thread's CPU time.
 #[cfg(target_os = "linux")]
 const BACKGROUND_NICENESS: i32 = 10;
 
 type Job = Box<dyn FnOnce() + Send>;
 
-/// A fixed number of threads that run closures in the order they came.
+/// A fixed-size thread pool that runs closures in FIFO order.
 ///
-/// Dropping the pool runs what is queued, then joins the threads.
+/// Dropping the pool drains the queue, then joins the threads.
 pub struct ComputePool {
     shared: Arc<Shared>,
     threads: Vec<JoinHandle<()>>,
-    /// Whether jobs run on the task that asks for them: there are no threads then.
+    /// Whether jobs run on the calling task, without threads.
     inline: bool,
-    /// Threads of their own for work that nobody waits for.
+    /// A separate pool for background work.
     background: Option<Box<ComputePool>>,
 }
 
 struct Shared {
     queue: Mutex<Queue>,
-    /// Told once for each job, and all at the end.
+    /// Wakes one thread per job, and all threads on close.
     wake: Condvar,
-    /// A place in the queue; given back when the job starts.
+    /// Queue capacity. A permit is released when its job starts.
     places: Arc<Semaphore>,
 }
 
@@ -53,7 +52,7 @@ struct Queue {
 }
 
 impl ComputePool {
-    /// Starts `n_threads` threads; 0 means one per core. Errors: `Internal` where a thread cannot start.
+    /// Starts `n_threads` threads; 0 means one per core. Errors: `Internal` if a thread cannot start.
     pub fn new(n_threads: usize) -> Result<Self> {
         let n_threads = match n_threads {
             0 => n_cores(),
@@ -62,8 +61,8 @@ impl ComputePool {
         Self::start(n_threads, "compute", || {})
     }
 
-    /// Adds `n_threads` threads for work that nobody waits for, of lower priority; 0 means half the cores, at least one.
-    /// Errors: `Internal` where a thread cannot start.
+    /// Adds `n_threads` low-priority background threads; 0 means half the cores, at least one. Errors: `Internal` if a
+    /// thread cannot start.
     pub fn with_background(mut self, n_threads: usize) -> Result<Self> {
         let n_threads = match n_threads {
             0 => (n_cores() / 2).max(1),
@@ -83,7 +82,7 @@ impl ComputePool {
                 n_threads.saturating_mul(QUEUE_JOBS_PER_THREAD),
             )),
         });
-        // Made before the threads: if one fails to start, dropping the pool ends the others.
+        // Built first so that, if a thread fails to start, dropping the pool stops the others.
         let mut pool = Self {
             shared,
             threads: Vec::new(),
@@ -107,8 +106,7 @@ impl ComputePool {
         Ok(pool)
     }
 
-    /// Makes a pool without threads: a job runs on the task that asks for it, after one yield. For
-    /// simulations, where the order of everything must follow from a seed.
+    /// Creates a pool that runs each job on the calling task after one yield. For deterministic simulation.
     pub fn inline() -> Self {
         Self {
             shared: Arc::new(Shared {
@@ -122,22 +120,22 @@ impl ComputePool {
         }
     }
 
-    /// The number of threads: how many parts are worth splitting work into.
+    /// The number of threads, and so the useful degree of parallelism.
     pub fn n_threads(&self) -> usize {
         self.threads.len().max(1)
     }
 
-    /// Runs `work` on a thread of the pool and returns what it returns.
+    /// Runs `work` on a pool thread and returns its result.
     ///
-    /// Errors: `Internal` if `work` panics; the thread goes on. Cancel safe: work that has not begun when
-    /// the future is dropped is never run; work that has begun runs to its end, its result is dropped.
+    /// Errors: `Internal` if `work` panics; the thread survives. Cancel safe: queued work is skipped; running work
+    /// completes and its result is dropped.
     pub async fn run<T, F>(&self, work: F) -> Result<T>
     where
         T: Send + 'static,
         F: FnOnce() -> T + Send + 'static,
     {
         if self.inline {
-            // Others may run first, as they may while a job waits in a queue.
+            // Let other tasks run first, as they could while a job is queued.
             tokio::task::yield_now().await;
             return catch_unwind(AssertUnwindSafe(work)).map_err(|panic| panicked(&*panic));
         }
@@ -151,7 +149,7 @@ impl ComputePool {
             if !sender.is_closed() {
                 let outcome =
                     catch_unwind(AssertUnwindSafe(work)).map_err(|panic| panicked(&*panic));
-                // Nobody waits for the result if the caller has gone meanwhile.
+                // The caller may have been cancelled.
                 let _ = sender.send(outcome);
             }
         });
@@ -160,8 +158,7 @@ impl ComputePool {
             .unwrap_or_else(|_| Err(Error::internal("the compute pool dropped a job")))
     }
 
-    /// Runs `work` that nobody waits for, such as what a flush makes: on threads of their own, if the pool has them, so
-    /// that queries find theirs free.
+    /// Runs `work`, such as a flush, on the background threads if there are any, keeping the others free for queries.
     ///
     /// Errors and cancel safety: as `run`.
     pub async fn run_background<T, F>(&self, work: F) -> Result<T>
@@ -172,7 +169,7 @@ impl ComputePool {
         self.background.as_deref().unwrap_or(self).run(work).await
     }
 
-    /// Runs `work` that looks at about `bytes` bytes: on the task that asks for it where that is few, else as `run`.
+    /// Runs `work` over about `bytes` bytes: inline if the input is small, otherwise as `run`.
     ///
     /// Errors and cancel safety: as `run`.
     pub async fn run_sized<T, F>(&self, bytes: u64, work: F) -> Result<T>
@@ -181,7 +178,7 @@ impl ComputePool {
         F: FnOnce() -> T + Send + 'static,
     {
         if bytes > SMALL_BYTES {
-            // Boxed, so that the future of small work stays small.
+            // Boxed to keep the future small on the inline path.
             return Box::pin(self.run(work)).await;
         }
         catch_unwind(AssertUnwindSafe(work)).map_err(|panic| panicked(&*panic))
@@ -189,8 +186,7 @@ impl ComputePool {
 
     /// Runs all `parts` in parallel and returns their results in the same order.
     ///
-    /// Errors: that of the first part to panic, and parts that have not begun are not run. Cancel safe:
-    /// as `run`. The caller bounds the number of parts.
+    /// Errors: the first panic; parts not yet started are skipped. Cancel safe: as `run`. The caller bounds the number of parts.
     pub async fn run_many<T, F>(&self, parts: Vec<F>) -> Result<Vec<T>>
     where
         T: Send + 'static,
@@ -205,9 +201,9 @@ impl Drop for ComputePool {
         self.shared.queue.lock().closed = true;
         self.shared.wake.notify_all();
         for thread in self.threads.drain(..) {
-            // The last handle may be dropped by a job: a thread cannot wait for itself.
+            // A job may drop the last handle, and a thread cannot join itself.
             if thread.thread().id() != std::thread::current().id() {
-                // A thread only ends by returning: jobs that panic are caught.
+                // Cannot fail: panics in jobs are caught.
                 let _ = thread.join();
             }
         }
@@ -257,9 +253,9 @@ pub(super) fn n_cores() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
 
-/// Lets others have the processor first: what a thread of lower priority does not get costs time alone.
+/// Lowers the current thread's scheduling priority. Best effort.
 fn step_back() {
-    // Only Linux has priorities of threads; elsewhere it would be the whole process.
+    // Only Linux has per-thread priorities; elsewhere this would affect the whole process.
     #[cfg(target_os = "linux")]
     let _ = rustix::process::setpriority_process(None, BACKGROUND_NICENESS);
 }
@@ -428,7 +424,7 @@ mod tests {
         let (begin, begun) = mpsc::channel();
         let last = Arc::clone(&pool);
         let mut job = Box::pin(pool.run(move || {
-            // Goes on only when the caller's handle is gone, so that this one is the last.
+            // Wait for the caller to drop its handle, so that this one is the last.
             let _ = begin.send(());
             let _ = started.recv();
             drop(last);

@@ -21,8 +21,8 @@ impl Wake for Wakeup {
     }
 }
 
-/// Waits for the wakeup of tokio's `yield_now`, which by itself ends at any second poll: a connection polls its handler several
-/// times in a row. Cancel safe.
+/// Waits for the wakeup of tokio's `yield_now`. On its own that completes on any second poll, and a connection polls
+/// its handler several times in a row. Cancel safe.
 pub async fn after_ready_tasks() {
     let wakeup = Arc::new(Wakeup::default());
     let waker = Waker::from(Arc::clone(&wakeup));

@@ -1,4 +1,4 @@
-//! Event loops for connections, one a core.
+//! Per-core event loops for connections.
 
 use std::sync::Arc;
 
@@ -8,23 +8,23 @@ use super::clock::sleep_ms;
 use super::compute::n_cores;
 use crate::error::{Error, Result};
 
-/// Period of a timer that each loop always has, milliseconds; below the time limits of requests. Tokio wakes a loop by a system call
-/// for every new timer that is its earliest.
+/// Period of each loop's standing timer, milliseconds. Shorter than request timeouts, because tokio makes a system call
+/// to wake the loop whenever a new timer becomes the earliest.
 const STANDING_TIMER_MS: u64 = 5_000;
 
-/// Event loops that connections are spread over: threads that each wait for requests of their own connections.
+/// Single-threaded event loops, each serving its own share of the connections.
 ///
-/// The workers of one runtime have a single event loop, which the last of them to fall asleep waits on. While that one answers a
-/// request, nobody learns of the next, and two clients get little more than one.
+/// The workers of a runtime share one I/O driver, polled by the last worker to park. While that worker handles a
+/// request, new requests go unnoticed, so two clients get little more throughput than one.
 ///
-/// Dropping them ends what runs on them. None at all, the default, leave connections to the runtime that serves.
+/// Dropping the loops cancels their tasks. The default has no loops and leaves connections on the current runtime.
 #[derive(Debug, Default)]
 pub struct EventLoops(Vec<EventLoop>);
 
 #[derive(Debug)]
 struct EventLoop {
     runtime: Runtime,
-    /// Counted here, and once for each connection.
+    /// Reference count: one for the loop plus one per connection.
     open: Arc<()>,
 }
 
@@ -37,7 +37,7 @@ pub struct Assignment {
 }
 
 impl EventLoops {
-    /// Starts `n_loops` of them; 0 means one per core. Errors: `Internal` where a thread cannot start.
+    /// Starts `n_loops` loops; 0 means one per core. Errors: `Internal` if a thread cannot start.
     pub fn start(n_loops: usize) -> Result<Self> {
         let n_loops = match n_loops {
             0 => n_cores(),
@@ -63,10 +63,10 @@ impl EventLoops {
         Ok(Self((0..n_loops).map(start).collect::<Result<_>>()?))
     }
 
-    /// Assigns a connection to the loop that has the fewest.
+    /// Assigns a connection to the least loaded loop.
     ///
     /// # Panics
-    /// Outside of a runtime, where there are no loops.
+    /// If there are no loops and no current runtime.
     pub fn assign(&self) -> Assignment {
         let fewest = self.0.iter().min_by_key(|one| Arc::strong_count(&one.open));
         Assignment {
@@ -79,7 +79,7 @@ impl EventLoops {
 impl Drop for EventLoops {
     fn drop(&mut self) {
         for one in self.0.drain(..) {
-            // Waiting for its threads is not allowed where futures run.
+            // A blocking shutdown is not allowed in an async context.
             one.runtime.shutdown_background();
         }
     }
@@ -98,7 +98,7 @@ mod tests {
         };
         let mut open: Vec<Assignment> = (0..7).map(|_| loops.assign()).collect();
         assert_eq!(counts(), [3, 2, 2]);
-        // Those of the second loop.
+        // Close the second loop's connections.
         open.remove(4);
         open.remove(1);
         assert_eq!(counts(), [3, 0, 2]);

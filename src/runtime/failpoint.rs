@@ -1,19 +1,18 @@
-//! Named failpoints: the crash points of the commit protocol, at their true places in the code.
+//! Named failpoints at the crash points of the commit protocol.
 //!
-//! A test arms one of them in a real server process by `ELACSYM_TEST_FAILPOINT=POINT=ACTION@HIT`, such as
-//! `w3=die-before@20`: at the 20th arrival at point `w3`, before what it encloses, the process dies.
-//! `@20+` strikes at every arrival from the 20th on. `docs/reliability.md` says what each point encloses
-//! and what is promised there.
+//! A test arms one in a real server process with `ELACSYM_TEST_FAILPOINT=POINT=ACTION@HIT`. For example,
+//! `w3=die-before@20` aborts on the 20th hit of `w3`, before the enclosed operation; `@20+` fires on every hit from the
+//! 20th on. `docs/reliability.md` lists each point's operation and guarantees.
 //!
-//! Only builds with debug assertions have them. In a release build an [`Arrival`] is empty, an [`Injected`]
-//! cannot exist, and the compiler removes both with the branches on them; the variable is not read.
+//! Failpoints require debug assertions. In release builds [`Arrival`] is empty and [`Injected`] uninhabited, so the
+//! branches on them compile away; the variable is not read.
 
 #[cfg(debug_assertions)]
 pub use armed::{Action, Arrival, Injected, VARIABLE, arm, forces, reach, reach_forced};
 #[cfg(not(debug_assertions))]
 pub use unarmed::{Arrival, Injected, arm, forces, reach, reach_forced};
 
-/// A crash point of the protocol. What it encloses has a before and an after.
+/// A crash point of the protocol. Fires before or after the operation it encloses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum FailPoint {
     /// Encloses the sealing of a slot's bytes: nothing is sent yet.
@@ -22,9 +21,9 @@ pub enum FailPoint {
     W2,
     /// Encloses an append's anchor check.
     W3,
-    /// Encloses the reopening after an anchor that did not hold; armed, it also makes one not hold.
+    /// Encloses the reopen after a failed anchor check; when armed, also forces that check to fail.
     W4,
-    /// Encloses the change of this node's memory by a committed entry.
+    /// Encloses applying a committed entry to this node's in-memory state.
     W5,
     /// Encloses the request that creates a manifest.
     C1,
@@ -38,11 +37,11 @@ pub enum FailPoint {
     F3,
     /// Encloses the append of a merge's claim.
     K1,
-    /// Encloses the upload of the index of a segment that a merge made, after its documents.
+    /// Encloses the upload of a merge output's index, after its documents.
     K2,
     /// Encloses the append of a merge's commit.
     K3,
-    /// Encloses the deletion of an object that nothing refers to.
+    /// Encloses the deletion of an unreferenced object.
     G1,
     /// Encloses the append of a truncation.
     T1,
@@ -50,10 +49,9 @@ pub enum FailPoint {
     T2,
     /// Encloses the creation of a name's record.
     N1,
-    /// Encloses the link that gives a file of a local directory its name: the file is synced before it,
-    /// the directory after it.
+    /// Encloses the link that publishes a local file, between the fsyncs of the file and its directory.
     L1,
-    /// Encloses the request for blocks of a segment's file; an error there flips a bit of what came.
+    /// Encloses a fetch of segment file blocks; an injected error flips a bit of the response.
     M1,
 }
 
@@ -69,7 +67,7 @@ mod armed {
     pub const VARIABLE: &str = "ELACSYM_TEST_FAILPOINT";
 
     impl FailPoint {
-        /// All of them.
+        /// All failpoints.
         pub const ALL: [Self; 19] = [
             Self::W1,
             Self::W2,
@@ -92,7 +90,7 @@ mod armed {
             Self::M1,
         ];
 
-        /// Its name in the variable and in messages.
+        /// The name used in the variable and in messages.
         pub fn name(self) -> &'static str {
             match self {
                 Self::W1 => "w1",
@@ -118,25 +116,25 @@ mod armed {
         }
     }
 
-    /// What happens where an armed point strikes.
+    /// The effect of a failpoint when it fires.
     #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
     pub enum Action {
-        /// The process aborts: no unwinding, no destructors.
+        /// Aborts the process before the operation: no unwinding, no destructors.
         DieBefore,
-        /// As above, after it.
+        /// Aborts the process after the operation.
         DieAfter,
-        /// It fails without having been done.
+        /// Fails without running the operation.
         ErrorBefore,
-        /// It is done and its answer is lost.
+        /// Runs the operation but loses its response.
         ErrorAfter,
-        /// It never begins.
+        /// Hangs before the operation.
         HangBefore,
-        /// It is done and never goes on.
+        /// Hangs after the operation.
         HangAfter,
     }
 
     impl Action {
-        /// All of them.
+        /// All actions.
         pub const ALL: [Self; 6] = [
             Self::DieBefore,
             Self::DieAfter,
@@ -146,7 +144,7 @@ mod armed {
             Self::HangAfter,
         ];
 
-        /// Its name in the variable and in messages.
+        /// The name used in the variable and in messages.
         pub fn name(self) -> &'static str {
             match self {
                 Self::DieBefore => "die-before",
@@ -159,23 +157,23 @@ mod armed {
         }
     }
 
-    /// The operation is to fail here, by the error that is natural to it.
+    /// An injected failure, which the caller turns into the operation's usual error.
     #[derive(Debug, Clone, Copy, PartialEq, Eq)]
     pub struct Injected;
 
-    /// One arrival at a point. Ask it on both sides of what the point encloses.
+    /// A hit of a failpoint. Check it before and after the enclosed operation.
     #[derive(Debug, Clone, Copy)]
     #[must_use]
     pub struct Arrival(Option<(FailPoint, Action)>);
 
-    /// What the variable says.
+    /// The parsed value of the variable.
     #[derive(Debug, Clone, Copy, PartialEq, Eq)]
     struct Order {
         point: FailPoint,
         action: Action,
-        /// The first arrival that strikes, from 1.
+        /// The first hit that fires, counted from 1.
         hit: u64,
-        /// Whether the arrivals after it strike too.
+        /// Whether later hits fire too.
         lasting: bool,
     }
 
@@ -187,9 +185,9 @@ mod armed {
 
     static ARMED: OnceLock<Armed> = OnceLock::new();
 
-    /// Arms what the environment asks for. The variable is left to the first call of a process.
+    /// Arms the failpoint named in the environment. Only the first call in a process has an effect.
     ///
-    /// Errors: `InvalidRequest` for an order that is malformed, naming what was expected.
+    /// Errors: `InvalidRequest` for a malformed value, naming the expected form.
     #[allow(
         clippy::disallowed_methods,
         reason = "no setting: users must not have it, and release builds do not"
@@ -257,18 +255,18 @@ mod armed {
         ARMED.get().filter(|armed| armed.order.point == point)
     }
 
-    /// Arrives at a point.
+    /// Records a hit of a failpoint.
     pub fn reach(point: FailPoint) -> Arrival {
         let struck = armed(point).filter(|armed| armed.arrive());
         Arrival(struck.map(|armed| (point, armed.order.action)))
     }
 
-    /// Arrives where a point, armed, makes a check fail that would have passed.
+    /// Records a hit and returns whether the failpoint forces a passing check to fail.
     pub fn forces(point: FailPoint) -> bool {
         armed(point).is_some_and(Armed::arrive)
     }
 
-    /// Arrives at a point that only matters once `forces` made its check fail.
+    /// Hits a failpoint that fires only after `forces` has failed its check.
     pub fn reach_forced(point: FailPoint) -> Arrival {
         let forced =
             armed(point).filter(|armed| armed.arrivals.load(Ordering::SeqCst) >= armed.order.hit);
@@ -276,24 +274,24 @@ mod armed {
     }
 
     impl Arrival {
-        /// What is to happen before it. Cancel safe.
+        /// Runs the action due before the operation. Cancel safe.
         pub async fn before(self) -> Option<Injected> {
             self.meet(Action::DieBefore, Action::ErrorBefore, Action::HangBefore)
                 .await
         }
 
-        /// What is to happen after it. Cancel safe.
+        /// Runs the action due after the operation. Cancel safe.
         pub async fn after(self) -> Option<Injected> {
             self.meet(Action::DieAfter, Action::ErrorAfter, Action::HangAfter)
                 .await
         }
 
-        /// `before` on a thread that may block.
+        /// Blocking version of `before`.
         pub fn before_blocking(self) -> Option<Injected> {
             self.meet_blocking(Action::DieBefore, Action::ErrorBefore, Action::HangBefore)
         }
 
-        /// `after` on a thread that may block.
+        /// Blocking version of `after`.
         pub fn after_blocking(self) -> Option<Injected> {
             self.meet_blocking(Action::DieAfter, Action::ErrorAfter, Action::HangAfter)
         }
@@ -308,20 +306,20 @@ mod armed {
         fn meet_blocking(self, die: Action, error: Action, hang: Action) -> Option<Injected> {
             if self.strike(die, error, hang)? == hang {
                 loop {
-                    // May wake for no reason, hence the loop.
+                    // `park` may wake spuriously.
                     std::thread::park();
                 }
             }
             Some(Injected)
         }
 
-        /// The action that strikes on this side; dies here if it is `die`.
+        /// Returns the action that fires on this side; aborts if it is `die`.
         fn strike(self, die: Action, error: Action, hang: Action) -> Option<Action> {
             let (point, action) = self.0?;
             if ![die, error, hang].contains(&action) {
                 return None;
             }
-            // A test looks for this line: an order that never struck proves nothing.
+            // Tests look for this line to confirm that the failpoint fired.
             eprintln!("failpoint {} struck: {}", point.name(), action.name());
             if action == die {
                 std::process::abort();

@@ -1,4 +1,4 @@
-//! A future that wakes itself while it runs, run again on the spot.
+//! Immediate re-polling of futures that wake themselves.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -7,28 +7,28 @@ use std::task::{Context, Poll, Wake, Waker};
 
 use futures::task::AtomicWaker;
 
-/// Most times in a row that a future runs before others have their turn.
+/// Maximum consecutive polls before yielding to other tasks.
 const TURNS_MAX: usize = 4;
 
-/// Nobody polls the future: whoever wakes it wakes the task.
+/// The future is not being polled: wakeups are forwarded to the task.
 const RESTING: u8 = 0;
 /// The future is being polled.
 const RUNNING: u8 = 1;
-/// The future is being polled, and is to be polled once more.
+/// The future was woken during a poll and must be polled again.
 const WOKEN: u8 = 2;
 
-/// Polls a future again at once where it was woken while it ran, instead of queueing its task.
+/// Re-polls a future that was woken during its own poll, instead of rescheduling its task.
 ///
-/// A task queued from within itself makes tokio look for a second worker to take it, which costs more than all
-/// else that a small request does. An HTTP/1 connection does so with every body: its handler, polled by the
-/// connection, asks the connection for the body. Others have their turn after four rounds.
+/// A task that reschedules itself makes tokio wake a second worker, which costs more than the rest of a small request.
+/// An HTTP/1 connection does this for every body: it polls the handler, which requests the body from the connection.
+/// Yields after four polls.
 ///
-/// Cancel safe as the future is.
+/// Cancel safe if the inner future is.
 #[derive(Debug)]
 pub struct InPlace<F> {
     future: Pin<Box<F>>,
     relay: Arc<Relay>,
-    /// Of `relay`, made once.
+    /// The cached waker of `relay`.
     waker: Waker,
 }
 
@@ -69,7 +69,7 @@ impl<F: Future> Future for InPlace<F> {
     }
 }
 
-/// What the future takes for its task's waker.
+/// The waker passed to the inner future.
 #[derive(Debug)]
 struct Relay {
     state: AtomicU8,
@@ -77,7 +77,7 @@ struct Relay {
 }
 
 impl Relay {
-    /// Ends a run; whether no wake came during it.
+    /// Ends a poll; returns `false` if a wakeup arrived during it.
     fn rest(&self) -> bool {
         let (order, failed) = (Ordering::SeqCst, Ordering::SeqCst);
         self.state
@@ -183,8 +183,7 @@ mod tests {
         assert_eq!(done, Poll::Ready(Ok(7)));
     }
 
-    /// A wake that comes from another thread while the future runs or comes to rest is never lost: the run would
-    /// hang.
+    /// A wakeup from another thread that races with a poll is never lost; otherwise this test would hang.
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn wakes_of_other_threads_are_never_lost() {
         for _ in 0..2_000 {

@@ -1,8 +1,8 @@
-//! How much memory there is: settings that are 0 are a share of it.
+//! Detects the memory size, from which settings left at 0 are derived.
 
 use std::path::Path;
 
-/// Assumed where the operating system does not tell, bytes.
+/// Assumed if the operating system reports no size, bytes.
 const FALLBACK_BYTES: u64 = 4 << 30;
 
 /// Returns the memory this process may use, bytes: the machine's, or the container's if that is less.

@@ -1,19 +1,19 @@
-//! Counts what one request builds up in memory while it is built, against the budget of all requests.
+//! Incremental memory accounting for one request against the shared budget.
 
 use std::cell::{Cell, RefCell};
 
 use super::permit::{MemoryBudget, Permit};
 use crate::error::{Error, ErrorKind, Result};
 
-/// Bytes reserved at a time: least and most.
+/// Minimum and maximum reservation step, bytes.
 const STEP_BYTES_MIN: u64 = 16 << 10;
 const STEP_BYTES_MAX: u64 = 4 << 20;
 
-/// The count of one request. It never waits: whoever charges it runs on a compute thread.
+/// A request's memory meter. Never waits, because it is charged from compute threads.
 #[derive(Debug)]
 pub struct Meter {
     budget: MemoryBudget,
-    /// What the request holds of the budget besides, bytes.
+    /// Bytes the request has reserved outside this meter.
     held: u64,
     limit: u64,
     charged: Cell<u64>,
@@ -22,7 +22,7 @@ pub struct Meter {
 }
 
 impl Meter {
-    /// Begins a count that ends at `limit` bytes; `held` is what the request has of the budget already.
+    /// Creates a meter capped at `limit` bytes, for a request that has already reserved `held` bytes.
     pub fn new(budget: MemoryBudget, held: u64, limit: u64) -> Self {
         Self {
             budget,
@@ -36,8 +36,7 @@ impl Meter {
 
     /// Counts `bytes` that are about to be allocated.
     ///
-    /// Errors: `TooLarge` over the request's own limit or the whole budget, `Unavailable` where the rest of
-    /// the budget is in use.
+    /// Errors: `TooLarge` above the request's limit or the whole budget, `Unavailable` if the budget is exhausted.
     pub fn charge(&self, bytes: u64) -> Result<()> {
         let charged = self.charged.get().saturating_add(bytes);
         if charged > self.limit {
@@ -61,17 +60,17 @@ impl Meter {
         Ok(())
     }
 
-    /// Takes back what was freed again.
+    /// Refunds freed bytes.
     pub fn refund(&self, bytes: u64) {
         self.charged.set(self.charged.get().saturating_sub(bytes));
     }
 
-    /// Bytes counted now.
+    /// Bytes currently charged.
     pub fn charged(&self) -> u64 {
         self.charged.get()
     }
 
-    /// Ends the count: the memory stays reserved as long as these are held.
+    /// Returns the permits, which keep the memory reserved until dropped.
     pub fn into_permits(self) -> Vec<Permit> {
         self.permits.into_inner()
     }

@@ -1,8 +1,8 @@
-//! The machine beneath: time, randomness, CPU threads, memory permits, shutdown; failpoints for tests.
+//! Runtime services: time, randomness, CPU threads, memory permits, shutdown, and failpoints for tests.
 //!
-//! Owns: the only reads of clocks, the OS's randomness and memory size, and the threads that compute
-//! or wait for connections.
-//! Must not know: namespaces, queries, HTTP. Read `compute.rs` first.
+//! Owns: all reads of clocks, OS randomness and memory size; the compute and connection threads.
+//! Must not know: namespaces, queries, HTTP.
+//! Read `compute.rs` first.
 
 pub mod allocator;
 pub mod clock;

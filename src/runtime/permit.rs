@@ -1,4 +1,4 @@
-//! Memory permits: whoever is about to hold bytes reserves them first and sheds load where there are none.
+//! Memory permits: callers reserve bytes before allocating, and shed load when the budget is exhausted.
 
 use std::sync::Arc;
 
@@ -7,14 +7,13 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use super::clock::within_ms;
 use crate::error::{Error, ErrorKind, Result};
 
-/// Bytes of one unit: the semaphore counts in 32 bits, which at one byte a unit would end at 4 GiB.
+/// Bytes per semaphore unit. Counts are 32-bit, so one-byte units would cap a budget at 4 GiB.
 const UNIT_BYTES: u64 = 4 << 10;
 
-/// How long a refused caller should wait, milliseconds.
+/// Retry delay suggested to rejected callers, milliseconds.
 const RETRY_AFTER_MS: u64 = 1_000;
 
-/// A bounded number of bytes, shared by clones. Callers are served in the order they came, so a large
-/// request is not starved by small ones.
+/// A byte budget, shared by clones. Reservations are served in FIFO order, so small ones cannot starve a large one.
 #[derive(Debug, Clone)]
 pub struct MemoryBudget {
     what: &'static str,
@@ -23,7 +22,7 @@ pub struct MemoryBudget {
     units: Arc<Semaphore>,
 }
 
-/// Bytes reserved; given back when dropped.
+/// A memory reservation, released on drop.
 #[derive(Debug)]
 #[must_use = "the bytes are given back when the permit is dropped"]
 pub struct Permit {
@@ -32,15 +31,15 @@ pub struct Permit {
 }
 
 impl Permit {
-    /// The bytes asked for.
+    /// The requested size, bytes.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
 }
 
 impl MemoryBudget {
-    /// Makes a budget of `total_bytes` (in steps of 4 KiB, at most 16 TiB) for `what` (a plural noun for
-    /// messages); a reservation waits at most `wait_ms` milliseconds.
+    /// Creates a budget of `total_bytes` (in 4 KiB steps, at most 16 TiB) for `what` (a plural noun for messages).
+    /// Reservations wait at most `wait_ms` milliseconds.
     pub fn new(what: &'static str, total_bytes: u64, wait_ms: u64) -> Self {
         let most = u32::try_from(Semaphore::MAX_PERMITS).unwrap_or(u32::MAX);
         let total_units = u32::try_from(total_bytes / UNIT_BYTES)
@@ -54,10 +53,9 @@ impl MemoryBudget {
         }
     }
 
-    /// Reserves `bytes`, rounded up to 4 KiB, waiting for others to give theirs back.
+    /// Reserves `bytes`, rounded up to 4 KiB, waiting if necessary.
     ///
-    /// Errors: `TooLarge` if the whole budget is smaller, `Unavailable` with a time to wait if none came
-    /// free in time. Cancel safe: nothing is reserved.
+    /// Errors: `TooLarge` above the whole budget, `Unavailable` with a retry delay on timeout. Cancel safe: nothing is reserved.
     pub async fn reserve(&self, bytes: u64) -> Result<Permit> {
         let units = u32::try_from(bytes.div_ceil(UNIT_BYTES))
             .ok()
@@ -77,16 +75,15 @@ impl MemoryBudget {
         }
     }
 
-    /// As `reserve`, but whoever needs more than the whole budget gets all of it: for estimates, which must refuse nobody.
+    /// Like `reserve`, but clamps `bytes` to the whole budget, so that an estimate is never rejected as too large.
     pub async fn reserve_most(&self, bytes: u64) -> Result<Permit> {
         let total_bytes = u64::from(self.total_units) * UNIT_BYTES;
         self.reserve(bytes.min(total_bytes)).await
     }
 
-    /// Reserves `bytes` at once or not at all, for a caller who has `held` bytes of the budget already.
+    /// Reserves `bytes` without waiting, for a caller that already holds `held` bytes.
     ///
-    /// Errors: `TooLarge` if the whole budget is smaller than both, `Unavailable` with a time to wait if the
-    /// rest is in use.
+    /// Errors: `TooLarge` if their sum exceeds the whole budget, `Unavailable` with a retry delay if it is exhausted.
     pub fn try_reserve(&self, bytes: u64, held: u64) -> Result<Permit> {
         let all = bytes.saturating_add(held);
         if all.div_ceil(UNIT_BYTES) > u64::from(self.total_units) {
@@ -102,7 +99,7 @@ impl MemoryBudget {
         }
     }
 
-    /// Bytes that are free at this moment: for metrics, not for decisions.
+    /// Bytes currently free. For metrics only.
     pub fn free_bytes(&self) -> u64 {
         self.units.available_permits() as u64 * UNIT_BYTES
     }

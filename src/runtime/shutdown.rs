@@ -1,4 +1,4 @@
-//! The end: a token that every long-lived task watches.
+//! Shutdown signal, shared by all long-lived tasks.
 
 use std::sync::Arc;
 
@@ -6,34 +6,34 @@ use tokio::sync::watch;
 
 use crate::error::{Error, Result};
 
-/// Says once, to all clones, that the node is to stop.
+/// A one-shot shutdown token, shared by clones.
 #[derive(Debug, Clone)]
 pub struct Shutdown {
     stop: Arc<watch::Sender<bool>>,
 }
 
 impl Shutdown {
-    /// Makes a token that is not triggered.
+    /// Creates an untriggered token.
     pub fn new() -> Self {
         Self {
             stop: Arc::new(watch::Sender::new(false)),
         }
     }
 
-    /// Tells all clones to stop; the second time changes nothing.
+    /// Signals all clones to stop. Idempotent.
     pub fn trigger(&self) {
         self.stop.send_replace(true);
     }
 
-    /// Whether it has been triggered.
+    /// Whether shutdown has been triggered.
     pub fn is_triggered(&self) -> bool {
         *self.stop.borrow()
     }
 
-    /// Returns once it has been triggered, at once if it was before. Cancel safe: nothing changes.
+    /// Waits until shutdown has been triggered. Cancel safe.
     pub async fn triggered(&self) {
         let mut stop = self.stop.subscribe();
-        // The sender lives in `self`, so the wait only ends by the value.
+        // Cannot fail: `self` keeps the sender alive.
         let _ = stop.wait_for(|stop| *stop).await;
     }
 }
@@ -44,10 +44,10 @@ impl Default for Shutdown {
     }
 }
 
-/// Listens for SIGTERM and SIGINT from this call on; the returned future triggers `shutdown` at the
-/// first one, or ends without it if `shutdown` was triggered otherwise.
+/// Installs SIGTERM and SIGINT handlers immediately. The returned future triggers `shutdown` on the first signal, and
+/// also completes if `shutdown` is triggered elsewhere.
 ///
-/// Needs a tokio runtime. Errors: `Internal` where the operating system refuses the handlers.
+/// Needs a tokio runtime. Errors: `Internal` if the handlers cannot be installed.
 #[cfg(unix)]
 pub fn listen_for_signals(shutdown: Shutdown) -> Result<impl Future<Output = ()> + Send + 'static> {
     use tokio::signal::unix::{SignalKind, signal};

@@ -1,4 +1,4 @@
-//! Background tasks with an owner: spawned here, joined at shutdown.
+//! Tracked background tasks, joined at shutdown.
 
 use std::future::Future;
 
@@ -10,14 +10,14 @@ use tokio::task::JoinSet;
 pub struct Tasks(Mutex<JoinSet<()>>);
 
 impl Tasks {
-    /// Starts a task that outlives its caller; those that have ended are let go.
+    /// Spawns a task that outlives its caller, and reaps finished tasks.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         let mut tasks = self.0.lock();
         while tasks.try_join_next().is_some() {}
         tasks.spawn(task);
     }
 
-    /// Waits until all tasks have ended, also those that tasks start meanwhile.
+    /// Waits for all tasks, including those spawned in the meantime.
     pub async fn join_all(&self) {
         loop {
             let mut tasks = std::mem::take(&mut *self.0.lock());

@@ -1,7 +1,7 @@
-//! Turns that are shared out fairly: whoever asks for many waits behind whoever asks for few.
+//! A keyed fair semaphore: heavy users queue behind light ones.
 //!
-//! A turn goes to the key that holds the fewest, and among equals to the one that has waited longest: max-min
-//! fairness over keys (Bertsekas and Gallager, Data Networks, section 6.5.2). Within a key the first come is the first served.
+//! A permit goes to the key that holds the fewest, with ties broken by longest wait: max-min fairness over keys
+//! (Bertsekas and Gallager, Data Networks, section 6.5.2). Waiters with the same key are served in FIFO order.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -12,29 +12,29 @@ use tokio::sync::oneshot;
 
 use super::clock::within_ms;
 
-/// How many turns there are, and how long anybody waits for one.
+/// Limits on permits and waiters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TurnLimits {
-    /// Turns there are.
+    /// Total permits.
     pub total: usize,
-    /// Most that one key holds: what is left is for others, also where one key's turns never end.
+    /// Maximum permits per key, so that a key that never releases cannot starve the others.
     pub per_key: usize,
-    /// Most that wait. Further ones are refused at once: those of the key that has most of them there.
+    /// Maximum waiters. On overflow, a waiter of the key with the longest queue is rejected immediately.
     pub waiting: usize,
-    /// Longest wait, milliseconds.
+    /// Maximum wait, milliseconds.
     pub wait_ms: u64,
 }
 
-/// Why there was no turn.
+/// The reason a permit was not granted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NoTurn {
-    /// The key has all that one may hold.
+    /// The key is at its limit.
     KeyBusy,
-    /// Others have them.
+    /// All permits are in use.
     AllBusy,
 }
 
-/// Turns, shared by clones.
+/// A fair semaphore, shared by clones.
 #[derive(Debug, Clone)]
 pub struct FairTurns(Arc<Shared>);
 
@@ -44,7 +44,7 @@ struct Shared {
     book: Mutex<Book>,
 }
 
-/// A turn; given back when dropped.
+/// A permit, released on drop.
 #[must_use = "the turn is given back when it is dropped"]
 pub struct Turn {
     turns: FairTurns,
@@ -67,7 +67,7 @@ impl Drop for Turn {
 }
 
 impl FairTurns {
-    /// Makes turns within `limits`.
+    /// Creates a semaphore.
     pub fn new(limits: TurnLimits) -> Self {
         let book = Mutex::new(Book {
             free: limits.total,
@@ -76,9 +76,9 @@ impl FairTurns {
         Self(Arc::new(Shared { limits, book }))
     }
 
-    /// Waits for a turn for `key`. Cancel safe: no turn is taken.
+    /// Acquires a permit for `key`. Cancel safe: no permit is taken.
     ///
-    /// Errors: [`NoTurn`] after the longest wait, or as soon as too many wait.
+    /// Errors: [`NoTurn`] on timeout or queue overflow.
     pub async fn take(&self, key: u64) -> Result<Turn, NoTurn> {
         let limits = &self.0.limits;
         let (ticket, given) = {
@@ -103,7 +103,7 @@ impl FairTurns {
         }
     }
 
-    /// How many wait now: for metrics, not for decisions.
+    /// The current number of waiters. For metrics only.
     pub fn waiting(&self) -> usize {
         self.0.book.lock().n_waiting
     }
@@ -113,20 +113,20 @@ impl FairTurns {
         Turn { turns, key }
     }
 
-    /// Gives free turns to those that wait.
+    /// Grants free permits to waiters.
     fn hand_out(&self) {
         loop {
             let next = self.0.book.lock().next(&self.0.limits);
             let Some((key, waiting)) = next else {
                 return;
             };
-            // Not under the lock: a turn that nobody takes is given back as it is dropped.
+            // Outside the lock: dropping an undelivered permit locks again to release it.
             drop(waiting.send(self.turn(key)));
         }
     }
 }
 
-/// A place among those that wait; left when dropped.
+/// A queue entry, removed on drop.
 struct Place<'a> {
     turns: &'a FairTurns,
     key: u64,
@@ -139,7 +139,7 @@ impl Drop for Place<'_> {
     }
 }
 
-/// Who holds turns and who waits.
+/// Holders and waiters, by key.
 #[derive(Debug, Default)]
 struct Book {
     free: usize,
@@ -156,10 +156,10 @@ struct Share {
 }
 
 impl Book {
-    /// Takes a free turn for a key, if nobody has to wait for it.
+    /// Takes a permit for a key if one is available immediately.
     fn grant(&mut self, key: u64, limits: &TurnLimits) -> bool {
         let held = self.keys.get(&key).map_or(0, |share| share.held);
-        // Where turns are free, those that wait may not hold more.
+        // No queue jumping: if permits are free, all waiters are at their key's limit.
         if self.free == 0 || held >= limits.per_key {
             return false;
         }
@@ -178,8 +178,8 @@ impl Book {
         (ticket, given)
     }
 
-    /// Sends away who came last of the key that has most waiting, if the place makes up for some of the difference.
-    /// Source: longest queue drop, McKenney, Stochastic Fairness Queueing (1990).
+    /// Rejects the newest waiter of the longest queue, if that makes the queues more even. Source: longest queue drop,
+    /// McKenney, Stochastic Fairness Queueing (1990).
     fn make_place(&mut self, key: u64) -> bool {
         let own = self.keys.get(&key).map_or(0, |share| share.waiting.len());
         let longest = self
@@ -222,7 +222,7 @@ impl Book {
         }
     }
 
-    /// Takes a free turn for whoever is to have it.
+    /// Takes a free permit for the next waiter in fair order.
     fn next(&mut self, limits: &TurnLimits) -> Option<(u64, oneshot::Sender<Turn>)> {
         if self.free == 0 || self.n_waiting == 0 {
             return None;
@@ -265,7 +265,7 @@ mod tests {
         })
     }
 
-    /// Waits for a turn of a key, which it must not get at once.
+    /// Starts an acquisition and asserts that it has to wait.
     fn waiting<'a>(
         turns: &'a FairTurns,
         key: u64,
@@ -286,10 +286,10 @@ mod tests {
         let mut held = vec![taken(&turns, 1), taken(&turns, 1), taken(&turns, 2)];
         let mut many = [waiting(&turns, 1), waiting(&turns, 1)];
         let mut few = [waiting(&turns, 2), waiting(&turns, 3)];
-        // 1 is left with one, 2 has one, 3 none.
+        // Keys 1 and 2 hold one permit each, key 3 none.
         drop(held.remove(0));
         let third = (&mut few[1]).now_or_never().expect("its turn");
-        // 1 has none: it is its turn before that of 2.
+        // Key 1 holds none, so it goes before key 2.
         drop(held.remove(0));
         assert!((&mut few[0]).now_or_never().is_none());
         let first = (&mut many[0]).now_or_never().expect("its turn");
@@ -348,7 +348,7 @@ mod tests {
         let mut last = waiting(&turns, 4);
         assert_eq!(turns.waiting(), 2);
         drop(held);
-        // Its turn has come, and it never learns of it.
+        // Cancelled after the permit was granted.
         drop(given_and_dropped);
         assert!((&mut last).now_or_never().is_some());
     }

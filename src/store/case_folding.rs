@@ -1,4 +1,4 @@
-//! A bucket for tests that ignores letter case and preserves it, as APFS does by default.
+//! A case-insensitive, case-preserving test bucket, like default APFS.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use super::object::ObjectBucket;
 use super::{Bucket, CreateOutcome, GetOutcome, Listed, StoreError, StoreKind, key};
 
-/// A bucket in memory in which each file and folder keeps the spelling that it was first named by.
+/// An in-memory bucket in which files and directories keep the case of their first use.
 #[derive(Debug)]
 pub(crate) struct CaseFolding {
     inner: ObjectBucket,

@@ -1,4 +1,4 @@
-//! The `object_store` clients of a store over HTTP, and the credential provider that they share.
+//! The `object_store` clients of an HTTP store, and their shared credential provider.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +19,7 @@ use super::provider::{ClientConfig, Provider};
 use super::transport::StoreConnector;
 use crate::error::{Error, ErrorKind, Result};
 
-/// Retries of a request for credentials. A commit is never retried, and must not fail because one refresh did.
+/// Retries per credential request. A commit is never retried, so one failed refresh must not fail it.
 const CREDENTIAL_RETRIES: usize = 2;
 
 /// Headers that the instance metadata services of AWS, Google and Azure require.
@@ -31,9 +31,9 @@ const METADATA_HEADERS: [&str; 3] = [
 
 /// The clients of one store.
 pub(super) struct Clients {
-    /// Never repeats a request.
+    /// Never retries.
     pub(super) once: Arc<dyn ObjectStore>,
-    /// Repeats idempotent requests.
+    /// Retries idempotent requests.
     pub(super) retrying: Arc<dyn ObjectStore>,
     /// Lists by plain string prefix.
     pub(super) pages: Arc<dyn PaginatedListStore>,
@@ -93,7 +93,7 @@ impl Clients {
     }
 }
 
-/// Fetches credentials once, so that their absence is reported at start and by its name.
+/// Fetches credentials once, so that missing credentials are reported clearly at startup.
 pub(super) async fn fetch_credentials<C>(
     provider: Provider,
     source: &dyn CredentialProvider<Credential = C>,
@@ -116,7 +116,7 @@ pub(super) fn innermost<'a>(
     error.source().map_or(error, innermost)
 }
 
-/// Describes a builder's error without its text, which may repeat a secret.
+/// Describes a builder error without its message, which may contain a secret.
 fn invalid_settings(provider: Provider, error: &object_store::Error) -> Error {
     let cause = match innermost(error).downcast_ref::<std::io::Error>() {
         Some(error) => format!("the file of the store's credentials cannot be read ({error})"),
@@ -141,7 +141,7 @@ fn retries(most: usize) -> RetryConfig {
     }
 }
 
-/// The connector for requests for credentials.
+/// The connector for credential requests.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct CredentialConnector {
     pub(super) instance_metadata: bool,
@@ -158,7 +158,7 @@ impl HttpConnector for CredentialConnector {
     }
 }
 
-/// A client that sends nothing to an instance metadata service. `object_store` ends each chain of credentials with one.
+/// A client that blocks requests to instance metadata services, the last resort of every `object_store` credential chain.
 #[derive(Debug)]
 struct MetadataGuard(HttpClient);
 

@@ -1,6 +1,6 @@
-//! The laws a store must keep, run before it is served for the first time.
+//! Conformance checks that a store must pass before its first use.
 //!
-//! Each law is a function in [`LAWS`]; `check` runs them under a scratch prefix and removes it again.
+//! Each check is a function in [`LAWS`]; `check` runs them under a scratch prefix, then cleans up.
 
 use std::fmt;
 
@@ -10,25 +10,25 @@ use futures::future::{BoxFuture, join_all};
 use super::{Attempts, Bucket, CreateOutcome, StoreError, StoreKind};
 use crate::types::Entropy;
 
-/// How often the check begins at most.
+/// Maximum attempts.
 const TRIES_MAX: u32 = 4;
-/// Contenders of one race.
+/// Contenders per race.
 const RACERS: usize = 32;
-/// Races of one check.
+/// Races per run.
 const RACE_ROUNDS: usize = 6;
-/// Objects of the listing laws.
+/// Objects created by the listing checks.
 const LISTED: usize = 24;
 
-/// A law the store broke.
+/// A failed conformance check.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Violation {
-    /// The law's name.
+    /// The name of the check.
     pub law: &'static str,
-    /// What a store must do.
+    /// The required behaviour.
     pub expected: String,
-    /// What this one did.
+    /// The observed behaviour.
     pub found: String,
-    /// Whether an answer was lost: the store may keep the law all the same.
+    /// Whether a response was lost, in which case the store may still conform.
     pub lost: bool,
 }
 
@@ -44,13 +44,13 @@ impl fmt::Display for Violation {
 
 impl std::error::Error for Violation {}
 
-/// Bytes of the write that precedes a check: more than any object of the laws, so that a full store is reported as full.
+/// Size of the probe write before a run. Larger than any object the checks write, so that a full store is reported as full.
 pub const PROBE_BYTES: usize = 1 << 20;
 
-/// One law, run with a prefix of its own.
+/// A conformance check, run under its own prefix.
 type Law = for<'a> fn(Scratch<'a>) -> BoxFuture<'a, Result<(), Violation>>;
 
-/// All laws in the order they are checked.
+/// All checks, in execution order.
 pub const LAWS: [(&str, Law); 11] = [
     ("create_twice", |scratch| Box::pin(create_twice(scratch))),
     ("create_race", |scratch| Box::pin(create_race(scratch))),
@@ -77,8 +77,8 @@ pub const LAWS: [(&str, Law); 11] = [
     }),
 ];
 
-/// Checks every law; the first one broken is the answer. Begins again where an answer was lost. Leaves nothing behind,
-/// unless it is dropped or the store refuses to delete.
+/// Runs all checks and returns the first violation. Restarts if a response is lost. Leaves nothing behind unless it is
+/// cancelled or a delete fails.
 pub async fn check(bucket: &dyn Bucket, entropy: &dyn Entropy) -> Result<(), Violation> {
     for _ in 1..TRIES_MAX {
         match check_once(bucket, entropy).await {
@@ -121,11 +121,11 @@ async fn sweep(bucket: &dyn Bucket, prefix: &str) -> Result<(), StoreError> {
     Ok(())
 }
 
-/// What a law is given.
+/// The scratch area of a check.
 pub struct Scratch<'a> {
     bucket: &'a dyn Bucket,
     law: &'static str,
-    /// Ends in `/`; nothing lies under it yet.
+    /// Ends in `/`; initially holds no objects.
     prefix: String,
 }
 
@@ -163,7 +163,7 @@ impl Scratch<'_> {
         })
     }
 
-    /// Judges what a create was answered.
+    /// Checks the outcome of a create.
     fn expect_outcome(
         &self,
         holds: bool,
@@ -177,7 +177,7 @@ impl Scratch<'_> {
             })
     }
 
-    /// Creates an object; waits and tries again where the store asks for that. Also returns whether it did.
+    /// Creates an object, backing off and retrying when throttled. Also returns whether it retried.
     async fn create(&self, name: &str, bytes: &Bytes) -> Result<(CreateOutcome, bool), Violation> {
         let (mut attempts, mut n_tries) = (Attempts::default(), 0);
         loop {
@@ -260,7 +260,7 @@ async fn create_race(scratch: Scratch<'_>) -> Result<(), Violation> {
     Ok(())
 }
 
-/// One racer was told Created and its bytes are there; where answers got lost, one of those may have won.
+/// Checks that exactly one racer got `Created` and its bytes are stored. A racer whose response was lost may have won instead.
 async fn judge_race(
     scratch: &Scratch<'_>,
     name: &str,
@@ -280,7 +280,7 @@ async fn judge_race(
     let found = format!("{} of {RACERS}: {winners:?}", winners.len());
     scratch.expect(one, "exactly one of all racers to be Created", found)?;
     let Some(winner) = winners.first() else {
-        // All that can be said: it holds the bytes of one whose answer got lost, or nothing yet.
+        // The object must be missing or hold the bytes of a racer whose response was lost.
         let held = scratch.answered(scratch.bucket.get(&scratch.key(name)).await)?;
         let held = held.into_bytes();
         let legal = held
@@ -348,7 +348,7 @@ async fn ranges(scratch: Scratch<'_>) -> Result<(), Violation> {
     Ok(())
 }
 
-/// Names whose order by bytes differs from that of a walk over directories.
+/// Names whose byte order differs from directory traversal order.
 fn listed_names() -> Vec<String> {
     let mut names = vec![
         "a!/k".to_owned(),
@@ -363,7 +363,7 @@ fn listed_names() -> Vec<String> {
     names
 }
 
-/// Creates the names in an order that is not theirs, and returns them sorted.
+/// Creates the names out of order and returns them sorted.
 async fn create_listed(scratch: &Scratch<'_>) -> Result<Vec<String>, Violation> {
     let names = listed_names();
     let (late, early): (Vec<_>, Vec<_>) = names.iter().enumerate().partition(|(n, _)| n % 3 == 0);

@@ -1,11 +1,10 @@
-//! Counts requests, their waves, and bytes: of a whole bucket, and of the request that is being served.
+//! Counts store requests, waves and bytes, per bucket and per client request.
 //!
-//! A request that begins after another has ended may need its answer: it is of a later wave. So the waves of
-//! a query are the round trips that it takes at least, however many requests travel at once.
+//! A request that starts after another has finished may depend on it, so it belongs to a later wave. A query's wave
+//! count is its minimum number of sequential round trips.
 //!
-//! A request's share is handed down with the task: `RequestCounter::scope` wraps the request's future,
-//! and every `Counting` bucket used inside it adds to that counter too. A spawned task is outside of
-//! the scope unless it is wrapped again with `RequestCounter::current`.
+//! The per-request counter is task-local: `RequestCounter::scope` wraps the request's future, and every `Counting`
+//! bucket used inside also adds to that counter. Spawned tasks must be wrapped again, using `RequestCounter::current`.
 
 use std::ops::{Range, Sub};
 use std::sync::Arc;
@@ -16,35 +15,35 @@ use bytes::Bytes;
 
 use super::{Attempts, Bucket, CreateOutcome, GetOutcome, Listed, StoreError, StoreKind};
 
-/// Requests by operation, and bytes; `later - earlier` is what happened in between.
+/// Request and byte counts. Subtract two snapshots for a delta.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct StoreCounts {
-    /// Creates asked.
+    /// Creates.
     pub create: u64,
-    /// Unconditional puts asked.
+    /// Unconditional puts.
     pub put: u64,
-    /// Whole objects asked.
+    /// Whole-object reads.
     pub get: u64,
-    /// Ranges asked.
+    /// Range reads.
     pub get_range: u64,
-    /// Listings asked; a long one is several requests on the wire.
+    /// Listings; a long one takes several requests on the wire.
     pub list: u64,
-    /// Deletes asked.
+    /// Deletes.
     pub delete: u64,
     /// Body bytes received.
     pub read_bytes: u64,
-    /// Body bytes sent, whatever became of them.
+    /// Body bytes sent, regardless of outcome.
     pub written_bytes: u64,
-    /// Waves of requests; of a whole bucket they mean nothing.
+    /// Request waves; meaningless for a whole bucket.
     pub waves: u64,
-    /// Bytes of files that a cache had in memory.
+    /// Bytes served by the memory cache.
     pub memory_bytes: u64,
-    /// Bytes of files that a cache had on its disk.
+    /// Bytes served by the disk cache.
     pub disk_bytes: u64,
 }
 
 impl StoreCounts {
-    /// All requests together.
+    /// The total number of requests.
     pub fn requests(&self) -> u64 {
         self.create + self.put + self.get + self.get_range + self.list + self.delete
     }
@@ -80,13 +79,13 @@ struct Cells {
     delete: AtomicU64,
     read_bytes: AtomicU64,
     written_bytes: AtomicU64,
-    /// The latest wave of which a request has ended.
+    /// The latest wave with a completed request.
     waves: AtomicU64,
     memory_bytes: AtomicU64,
     disk_bytes: AtomicU64,
 }
 
-/// A counter shared by everything one request (or one bucket) does. Cloning shares it.
+/// The counters of one client request or bucket, shared by clones.
 #[derive(Debug, Clone, Default)]
 pub struct RequestCounter(Arc<Cells>);
 
@@ -100,12 +99,12 @@ impl RequestCounter {
         CURRENT.scope(self.clone(), future)
     }
 
-    /// The counter of the request being served, where there is one; hand it to spawned tasks.
+    /// The current request's counter, if any. Pass it to spawned tasks.
     pub fn current() -> Option<Self> {
         CURRENT.try_with(Self::clone).ok()
     }
 
-    /// What was counted so far.
+    /// Returns the current counts.
     pub fn snapshot(&self) -> StoreCounts {
         let read = |cell: &AtomicU64| cell.load(Ordering::Relaxed);
         StoreCounts {
@@ -123,7 +122,7 @@ impl RequestCounter {
         }
     }
 
-    /// Runs a request of the next wave.
+    /// Runs a request in the next wave.
     async fn wave<F: Future>(&self, request: F) -> F::Output {
         let wave = self.0.waves.load(Ordering::Relaxed) + 1;
         let outcome = request.await;
@@ -132,23 +131,23 @@ impl RequestCounter {
     }
 }
 
-/// Counts bytes that a cache had in memory for the request that is being served.
+/// Records bytes served by the memory cache for the current request.
 pub(super) fn found_in_memory(n_bytes: usize) {
     found(|cells| &cells.memory_bytes, n_bytes);
 }
 
-/// Counts bytes that a cache had on its disk for the request that is being served.
+/// Records bytes served by the disk cache for the current request.
 pub(super) fn found_on_disk(n_bytes: usize) {
     found(|cells| &cells.disk_bytes, n_bytes);
 }
 
 fn found(cell: impl Fn(&Cells) -> &AtomicU64, n_bytes: usize) {
-    // Outside of a request there is nobody to tell.
+    // There is no counter outside a request.
     let _ =
         CURRENT.try_with(|current| cell(&current.0).fetch_add(n_bytes as u64, Ordering::Relaxed));
 }
 
-/// A bucket that counts what is asked of it.
+/// A bucket layer that counts requests.
 #[derive(Debug, Clone)]
 pub struct Counting {
     inner: Arc<dyn Bucket>,
@@ -164,18 +163,18 @@ impl Counting {
         }
     }
 
-    /// What was asked so far, by everybody.
+    /// Returns the totals across all callers.
     pub fn snapshot(&self) -> StoreCounts {
         self.total.snapshot()
     }
 
     fn add(&self, cell: impl Fn(&Cells) -> &AtomicU64, n: u64) {
         cell(&self.total.0).fetch_add(n, Ordering::Relaxed);
-        // Outside of a request there is nobody else to tell.
+        // Outside a request, only the total is updated.
         let _ = CURRENT.try_with(|current| cell(&current.0).fetch_add(n, Ordering::Relaxed));
     }
 
-    /// Runs a request in its wave of the request that is being served.
+    /// Runs a store request, tracking its wave in the current counter.
     async fn ask<F: Future>(&self, request: F) -> F::Output {
         match RequestCounter::current() {
             Some(current) => current.wave(request).await,

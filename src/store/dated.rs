@@ -1,4 +1,4 @@
-//! A bucket in memory that tells the time as a store over HTTP does, by a clock that a test sets.
+//! A test bucket that dates its responses like an HTTP store, using a manual clock.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -12,19 +12,19 @@ use parking_lot::Mutex;
 use super::{Bucket, CreateOutcome, Fetched, GetOutcome, Listed, StoreError, StoreKind};
 use crate::types::Timestamp;
 
-/// A bucket whose every reply carries a Date.
+/// A bucket that dates every response.
 #[derive(Debug)]
 pub(crate) struct Dated {
     inner: Arc<dyn Bucket>,
     now_ms: AtomicI64,
     kind: StoreKind,
     url: &'static str,
-    /// When each object was written last, by its clock.
+    /// Last write time of each object, by the bucket's clock.
     written: Mutex<BTreeMap<String, Timestamp>>,
 }
 
 impl Dated {
-    /// Wraps a bucket; its clock starts at `now_ms` and stands until it is moved.
+    /// Wraps a bucket, with its clock stopped at `now_ms`.
     pub(crate) fn new(inner: Arc<dyn Bucket>, kind: StoreKind, now_ms: i64) -> Self {
         Self {
             inner,
@@ -35,12 +35,12 @@ impl Dated {
         }
     }
 
-    /// Gives it another URL.
+    /// Sets the URL.
     pub(crate) fn named(self, url: &'static str) -> Self {
         Self { url, ..self }
     }
 
-    /// Moves the clock on by so much, or back.
+    /// Moves the clock by `ms`, which may be negative.
     pub(crate) fn pass_ms(&self, ms: i64) {
         self.now_ms.fetch_add(ms, Ordering::Relaxed);
     }

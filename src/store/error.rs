@@ -1,43 +1,43 @@
-//! What can go wrong in a store, sorted by what it says about the object.
+//! Store errors, classified by whether the operation may have taken effect.
 
 use crate::error::{Error, ErrorKind};
 
-/// The reason given where a store answers a create with 501.
+/// The reason reported when a create gets a 501.
 pub(super) const NO_PUT_IF_ABSENT: &str =
     "no put-if-absent: the store answers conditional writes with 501 Not Implemented";
 
-/// A failed store operation. Kept apart: certainly nothing happened, or nobody knows.
+/// A failed store operation: either it had no effect, or its outcome is unknown.
 ///
-/// For the idempotent operations the same line decides about retries: a `Determinate` refusal would be
-/// refused again, an `Indeterminate` failure may pass.
+/// The same distinction drives retries of idempotent operations: a `Determinate` failure would recur, an
+/// `Indeterminate` one may be transient.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
-    /// The operation certainly changed nothing.
+    /// The operation definitely had no effect.
     #[error("store refused {operation} of `{key}`: {reason}")]
     Determinate {
-        /// Which operation.
+        /// The operation name.
         operation: &'static str,
-        /// On which key or prefix.
+        /// The key or prefix.
         key: String,
-        /// What the store or the operating system said.
+        /// The message from the store or operating system.
         reason: String,
     },
     /// The operation may have happened, or may still happen.
     #[error("store gave no clear answer to {operation} of `{key}`: {reason}")]
     Indeterminate {
-        /// Which operation.
+        /// The operation name.
         operation: &'static str,
-        /// On which key or prefix.
+        /// The key or prefix.
         key: String,
-        /// What was seen.
+        /// The observed failure.
         reason: String,
-        /// The wait that the store asks for before the next attempt.
+        /// The retry delay requested by the store.
         retry_after_ms: Option<u64>,
     },
 }
 
 impl StoreError {
-    /// Certainly nothing happened.
+    /// Creates an error for an operation that had no effect.
     pub fn determinate(
         operation: &'static str,
         key: impl Into<String>,
@@ -50,7 +50,7 @@ impl StoreError {
         }
     }
 
-    /// It may have happened.
+    /// Creates an error for an operation with an unknown outcome.
     pub fn indeterminate(
         operation: &'static str,
         key: impl Into<String>,
@@ -64,7 +64,7 @@ impl StoreError {
         }
     }
 
-    /// The wait that the store asks for before the next attempt.
+    /// The retry delay requested by the store.
     pub fn retry_after_ms(&self) -> Option<u64> {
         match self {
             Self::Determinate { .. } => None,
@@ -72,12 +72,12 @@ impl StoreError {
         }
     }
 
-    /// Whether the store said that it has no conditional writes.
+    /// Whether the store reported that it does not support conditional writes.
     pub fn lacks_put_if_absent(&self) -> bool {
         matches!(self, Self::Determinate { reason, .. } if reason == NO_PUT_IF_ABSENT)
     }
 
-    /// Whether asking an idempotent operation again may help.
+    /// Whether retrying an idempotent operation may help.
     pub fn may_pass(&self) -> bool {
         match self {
             Self::Determinate { .. } => false,
@@ -87,8 +87,8 @@ impl StoreError {
 }
 
 impl From<StoreError> for Error {
-    /// A store that fails is `Unavailable`; whoever wrote with it must have resolved the outcome before.
-    /// Its text is the message: as the source too it would be told twice.
+    /// Converts to `Unavailable`; writers must resolve the outcome first. The error becomes the message but not the
+    /// source, which would print it twice.
     fn from(error: StoreError) -> Self {
         Self::new(
             ErrorKind::Unavailable,

@@ -1,6 +1,6 @@
-//! A bucket that fails on purpose: seeded rates, scripted answers to creates and reads, and named pauses.
+//! Fault injection: seeded failure rates, scripted create and read faults, and pause points.
 //!
-//! Everything it does is a function of the seed and the order of the operations.
+//! Deterministic for a given seed and order of operations.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -13,28 +13,28 @@ use tokio::sync::Semaphore;
 
 use super::{Bucket, CreateOutcome, GetOutcome, Listed, StoreError, StoreKind};
 
-/// Most creates that may be held back: bounds what a long run keeps.
+/// Maximum delayed creates, which bounds memory in long runs.
 const LATE_MAX: usize = 1_024;
 
-/// How often each fault strikes, per thousand operations of the kinds it applies to.
+/// Fault rates, per thousand applicable operations.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct FaultRates {
-    /// Any operation: refused before it did anything.
+    /// Any operation: rejected, no effect.
     pub refuse: u16,
-    /// Any operation: no answer, and it did nothing.
+    /// Any operation: no response, no effect.
     pub lose: u16,
-    /// Any write: no answer, though it happened.
+    /// Any write: applied, but the response is lost.
     pub lose_answer: u16,
-    /// Creates: no answer, and it happens during some later operation.
+    /// Creates: no response, applied during a later operation.
     pub late: u16,
-    /// Creates: delivered twice, the second answer is told.
+    /// Creates: delivered twice, returning the second response.
     pub duplicate: u16,
-    /// Reads: the body is cut short.
+    /// Reads: the body is truncated.
     pub truncate: u16,
 }
 
 impl FaultRates {
-    /// All faults of a bad network, one in fifty each, and no cut bodies.
+    /// An unreliable network: every fault at one in fifty, except truncation.
     pub fn network() -> Self {
         Self {
             refuse: 20,
@@ -47,41 +47,41 @@ impl FaultRates {
     }
 }
 
-/// What happens to one create.
+/// The fault injected into a create.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CreateFault {
-    /// Nothing goes wrong.
+    /// No fault.
     None,
-    /// Refused: nothing happened.
+    /// Rejected, no effect.
     Refuse,
-    /// No answer: nothing happened.
+    /// No response, no effect.
     Lose,
-    /// No answer, though it happened.
+    /// Applied, but the response is lost.
     LoseAnswer,
-    /// No answer, and it happens during a later operation.
+    /// No response, applied during a later operation.
     Late,
-    /// Delivered twice, the second answer is told.
+    /// Delivered twice, returning the second response.
     Duplicate,
-    /// Answered with `Exists`, although nothing was written.
+    /// Returns `Exists` although nothing was written.
     FalseExists,
 }
 
-/// What happens to one read, whole or of a range.
+/// The fault injected into a whole-object or range read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ReadFault {
-    /// Nothing goes wrong.
+    /// No fault.
     None,
-    /// Refused.
+    /// Rejected.
     Refuse,
-    /// No answer.
+    /// No response.
     Lose,
     /// The body ends after this many bytes.
     Truncate(usize),
-    /// The lowest bit of the byte at this place of the body is flipped.
+    /// Flips the lowest bit of the body byte at this offset.
     Flip(usize),
 }
 
-/// A bucket that fails on purpose.
+/// A bucket layer that injects faults.
 #[derive(Debug)]
 pub struct Faulty {
     inner: Arc<dyn Bucket>,
@@ -100,12 +100,12 @@ struct State {
     pauses: Vec<(Point, String, Pause)>,
 }
 
-/// Where a pause stops an operation.
+/// The point at which an operation is paused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Point {
     /// Before a create reaches the store.
     BeforeCreate,
-    /// After the store answered a create, before the caller hears of it.
+    /// After the store responds to a create, before the caller sees the response.
     AfterCreate,
     /// Before a read (whole or range) reaches the store.
     BeforeGet,
@@ -117,7 +117,7 @@ pub enum Point {
     BeforePut,
 }
 
-/// A named place where the next matching operation stops, once.
+/// A one-shot breakpoint for the next matching operation.
 #[derive(Debug, Clone)]
 pub struct Pause {
     reached: Arc<Semaphore>,
@@ -125,7 +125,7 @@ pub struct Pause {
 }
 
 impl Pause {
-    /// Waits until an operation stands at the pause.
+    /// Waits until an operation is paused here.
     pub async fn reached(&self) {
         // The semaphore is never closed.
         if let Ok(permit) = self.reached.acquire().await {
@@ -133,7 +133,7 @@ impl Pause {
         }
     }
 
-    /// Lets it go on.
+    /// Resumes the operation.
     pub fn release(&self) {
         self.released.add_permits(1);
     }
@@ -157,7 +157,7 @@ impl Faulty {
         }
     }
 
-    /// Wraps a bucket that fails only where a script says so: the n-th create, counted from 1.
+    /// Wraps a bucket with scripted faults only, keyed by create number from 1.
     pub fn scripted(
         inner: Arc<dyn Bucket>,
         script: impl IntoIterator<Item = (u64, CreateFault)>,
@@ -167,7 +167,7 @@ impl Faulty {
         faulty
     }
 
-    /// Decides what happens to the n-th read, counted from 1 over the bucket's whole life.
+    /// Scripts read faults, keyed by read number from 1 over the bucket's lifetime.
     pub fn script_reads(&self, script: impl IntoIterator<Item = (u64, ReadFault)>) {
         self.state.lock().read_script.extend(script);
     }
@@ -185,23 +185,23 @@ impl Faulty {
         pause
     }
 
-    /// How many creates were asked so far.
+    /// The number of creates so far.
     pub fn n_creates(&self) -> u64 {
         self.state.lock().n_creates
     }
 
-    /// Lets everything held back happen now.
+    /// Applies all delayed creates.
     pub async fn deliver_late(&self) {
         loop {
             let Some((key, bytes)) = self.state.lock().late.pop_front() else {
                 return;
             };
-            // Its caller was told long ago that nobody knows.
+            // The caller already got `Unknown`.
             let _ = self.inner.create(&key, bytes).await;
         }
     }
 
-    /// Loses everything held back for good.
+    /// Discards all delayed creates.
     pub fn drop_late(&self) {
         self.state.lock().late.clear();
     }
@@ -223,7 +223,7 @@ impl Faulty {
         }
     }
 
-    /// Delivers one held-back create, if its hour has come.
+    /// Applies the oldest delayed create with probability one half.
     async fn maybe_deliver(&self) {
         let due = {
             let mut state = self.state.lock();
@@ -234,7 +234,7 @@ impl Faulty {
             }
         };
         if let Some((key, bytes)) = due {
-            // Its caller was told long ago that nobody knows.
+            // The caller already got `Unknown`.
             let _ = self.inner.create(&key, bytes).await;
         }
     }
@@ -260,7 +260,7 @@ impl Faulty {
             .map_or(CreateFault::None, |(_, fault)| fault)
     }
 
-    /// A failure before an idempotent operation reaches the store.
+    /// May fail an idempotent operation before it reaches the store.
     fn fail_before(&self, operation: &'static str, key: &str) -> Result<(), StoreError> {
         let mut state = self.state.lock();
         if state.random.strikes(self.rates.refuse) {
@@ -281,7 +281,7 @@ impl Faulty {
         }
     }
 
-    /// Counts a read and returns its scripted fault. One that the rates have failed is not counted.
+    /// Counts a read and returns its scripted fault. Reads already failed at random are not counted.
     fn read_fault(&self) -> ReadFault {
         let mut state = self.state.lock();
         state.n_reads += 1;
@@ -419,7 +419,7 @@ impl Bucket for Faulty {
     }
 }
 
-/// The SplitMix64 generator: small, and the same everywhere.
+/// The SplitMix64 generator: small and portable.
 #[derive(Debug)]
 struct SplitMix(u64);
 

@@ -1,4 +1,4 @@
-//! A gate before the creates of a store that could not be checked at start, because it refused writes.
+//! Deferred conformance checks, for a store that rejected writes at startup.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -11,14 +11,14 @@ use super::conformance::{self, Violation};
 use super::{Attempts, Bucket, CreateOutcome, GetOutcome, Listed, StoreError, StoreKind, probe};
 use crate::types::Entropy;
 
-/// A bucket that checks the laws before its first create, and refuses all creates if one is broken.
+/// A bucket layer that runs the conformance checks before its first create, and rejects all creates if one fails.
 #[derive(Debug)]
 pub struct Gate {
     inner: Arc<dyn Bucket>,
     entropy: Arc<dyn Entropy>,
-    /// The key that tests whether the store takes writes.
+    /// The key used to probe whether the store accepts writes.
     probe_key: String,
-    /// Final: a store with a race could pass a later check by luck.
+    /// Never re-evaluated: a racy store could pass a later run by luck.
     verdict: OnceCell<Result<(), Violation>>,
 }
 
@@ -33,7 +33,7 @@ impl Gate {
         }
     }
 
-    /// Checks the laws. Errors: the reason why there is no verdict yet.
+    /// Runs the conformance checks. Errors: the reason they were inconclusive.
     async fn check(&self) -> Result<Result<(), Violation>, String> {
         probe(&*self.inner, &self.probe_key, conformance::PROBE_BYTES)
             .await

@@ -1,7 +1,7 @@
-//! Asks once more for small reads that take unusually long, and takes the answer that comes first.
+//! Hedged reads: reissues unusually slow small reads and takes the first response.
 //!
-//! One slow read of several makes the whole query slow: of a hundred, one takes as long as the slowest in a hundred.
-//! Source: Dean, Barroso, The Tail at Scale (2013).
+//! A query is as slow as its slowest read: with a hundred reads, it sees the 99th percentile. Source: Dean, Barroso,
+//! The Tail at Scale (2013).
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -15,22 +15,22 @@ use super::{Bucket, CreateOutcome, GetOutcome, Listed, StoreError, StoreKind};
 use crate::runtime::clock::within_ms;
 use crate::types::Clock;
 
-/// Answers that tell what is usual.
+/// Latency samples per window.
 const KNOWN_ANSWERS: usize = 128;
 
-/// Of these, so many may take longer than what is usual: one in twenty.
+/// Samples above the 95th percentile.
 const SLOW_ONES: usize = KNOWN_ANSWERS / 20;
 
-/// Reads that earn one second request: 2 % more at most.
+/// Reads needed to earn one hedge, which caps the overhead at 2 %.
 const READS_A_HEDGE: u32 = 50;
 
-/// Second requests that may be saved up.
+/// Maximum accumulated hedges.
 const HEDGES_MAX: u32 = 10;
 
-/// Longest range that is asked for twice, bytes: a larger one takes long for its size.
+/// Largest range to hedge, bytes. Larger reads are slow because of their size.
 const BYTES_MAX: u64 = 1 << 20;
 
-/// A bucket whose reads are asked for twice where the first answer is late.
+/// A bucket layer that hedges slow range reads.
 #[derive(Debug)]
 pub struct Hedging {
     inner: Arc<dyn Bucket>,
@@ -38,15 +38,15 @@ pub struct Hedging {
     known: Mutex<Known>,
 }
 
-/// What earlier reads told.
+/// Recent latencies and the hedge budget.
 #[derive(Debug, Default)]
 struct Known {
-    /// How long the last ones took, milliseconds.
+    /// Ring buffer of latencies, milliseconds.
     times: Vec<u64>,
     next: usize,
-    /// What is usual, once enough is known.
+    /// The 95th percentile, once the window is full.
     usual_ms: Option<u64>,
-    /// Reads that have not been spent on a second request.
+    /// Unspent hedge budget, in reads.
     reads: u32,
 }
 
@@ -58,7 +58,7 @@ impl Known {
         }
         self.next = (self.next + 1) % KNOWN_ANSWERS;
         self.reads = (self.reads + 1).min(HEDGES_MAX * READS_A_HEDGE);
-        // Seldom enough that sorting costs nothing.
+        // Once per window, so the sort is negligible.
         if self.next == 0 {
             let mut times = self.times.clone();
             times.sort_unstable();
@@ -66,7 +66,7 @@ impl Known {
         }
     }
 
-    /// Whether there may be one more request, which is then spent.
+    /// Takes one hedge from the budget; `false` if it is exhausted.
     fn spend(&mut self) -> bool {
         let rest = self.reads.checked_sub(READS_A_HEDGE);
         self.reads = rest.unwrap_or(self.reads);
@@ -92,7 +92,7 @@ impl Hedging {
         let usual_ms = self.known.lock().usual_ms;
         let mut first = ask();
         let in_time = match usual_ms {
-            // Twice as long, so that a store that is a little slower than before is not asked twice for everything.
+            // Doubled, so that a slight slowdown of the store does not hedge every read.
             Some(usual_ms) => within_ms(2 * usual_ms.max(1), &mut first).await,
             None => Some((&mut first).await),
         };

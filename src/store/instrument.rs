@@ -17,7 +17,7 @@ const SECONDS_BUCKETS: [f64; 14] = [
     0.0001, 0.0005, 0.001, 0.002, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0, 30.0,
 ];
 
-/// The metric families of all stores of a process. Cloning shares them.
+/// The store metric families of a process, shared by clones.
 #[derive(Debug, Clone)]
 pub struct StoreMetrics {
     requests: IntCounterVec,
@@ -26,9 +26,9 @@ pub struct StoreMetrics {
 }
 
 impl StoreMetrics {
-    /// Makes the families and registers them.
+    /// Creates and registers the families.
     ///
-    /// Errors: `Internal` where the registry has them already.
+    /// Errors: `Internal` if they are already registered.
     pub fn register(registry: &Registry) -> Result<Self> {
         let metrics = Self::new().map_err(broken)?;
         for family in [&metrics.requests, &metrics.bytes] {
@@ -74,7 +74,7 @@ fn broken(error: prometheus::Error) -> Error {
     Error::internal("store metrics could not be registered").with_source(error)
 }
 
-/// A bucket that records what is asked of it.
+/// A bucket layer that records metrics and spans.
 #[derive(Debug, Clone)]
 pub struct Instrumented {
     inner: Arc<dyn Bucket>,
@@ -92,7 +92,7 @@ impl Instrumented {
         }
     }
 
-    /// Makes a request within a span, whose name ends with the operation. `summary` gives its outcome and its bytes.
+    /// Runs a request in a span whose name ends with the operation. `summary` returns its outcome and byte count.
     async fn observe<T: Send>(
         &self,
         name: &'static str,

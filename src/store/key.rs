@@ -1,15 +1,15 @@
-//! Which strings are keys: one rule for every backend, so that a key legal here is legal there.
+//! Key validation. All backends share one rule, so keys are portable.
 
 use super::StoreError;
 
-/// Longest key, bytes (S3's own limit).
+/// Maximum key length, bytes (S3's limit).
 pub const KEY_BYTES_MAX: usize = 1_024;
-/// Most parts of a key: bounds the depth of a walk over a local directory.
+/// Maximum components per key, which bounds the depth of a local directory walk.
 pub const KEY_PARTS_MAX: usize = 32;
-/// Start of the names of unfinished local files; no part of a key may start with it.
+/// Prefix of local temporary files; no key component may start with it.
 pub const TEMP_PREFIX: &str = "~tmp-";
 
-/// Checks a key: relative, `/` between parts, no empty, `.` or `..` part, no control characters.
+/// Validates a key: relative, `/`-separated, with no empty, `.` or `..` components and no control characters.
 ///
 /// Errors: `Determinate`, the operation was not tried.
 pub fn check(operation: &'static str, key: &str) -> Result<(), StoreError> {
@@ -33,7 +33,7 @@ pub fn check(operation: &'static str, key: &str) -> Result<(), StoreError> {
     }
 }
 
-/// Checks a listing prefix: like a key, but it may be empty and its last part may be unfinished.
+/// Validates a listing prefix: like a key, but it may be empty or end in a partial component.
 pub fn check_prefix(prefix: &str) -> Result<(), StoreError> {
     let (folder, _) = split_prefix(prefix);
     if folder.is_empty() {
@@ -50,7 +50,7 @@ pub fn check_prefix(prefix: &str) -> Result<(), StoreError> {
     })
 }
 
-/// Splits a prefix into the folder with its final `/` (or nothing) and the start of a name in it.
+/// Splits a prefix into its directory (empty or ending in `/`) and a partial name.
 pub fn split_prefix(prefix: &str) -> (&str, &str) {
     match prefix.rfind('/') {
         Some(slash) => prefix.split_at(slash + 1),

@@ -1,14 +1,12 @@
 //! A local directory as a bucket.
 //!
-//! A create is: a temporary file beside the final name, fsync, `link(2)` to the final name, fsync of the
-//! directory, unlink of the temporary name. `link` is the put-if-absent; the two fsyncs make it durable.
-//! Directories are made durable before they are used, also those another process may just have made:
-//! a directory counts as durable only once this process has synced its parent. Directories are
-//! removed once they are empty and nothing will be created in them again. A directory that could not be synced after a link is
-//! in doubt: nothing in it is read until a sync of it succeeds, so that no create is called ours by an
-//! entry that a power loss may still take. Temporary files that a crash left are removed by `sweep` an
-//! hour later. Everything but reads of a few bytes runs on the blocking pool, one task an operation, and a dropped
-//! future does not stop it half-way.
+//! A create writes a temporary file next to the final name, fsyncs it, calls `link(2)`, fsyncs the directory and
+//! unlinks the temporary name. `link` is the put-if-absent; the two fsyncs make it durable. Directories are made
+//! durable before use. Another process may just have created one, so it counts as durable only once this process has
+//! synced its parent. Empty directories are removed if they will not be reused. A directory whose sync fails after a
+//! link is in doubt: reads in it fail until a sync succeeds, so that no create is confirmed by an entry that a power
+//! loss could still undo. `sweep` removes temporary files left by a crash after an hour. All operations except tiny
+//! reads run as one task on the blocking pool, so dropping the future does not interrupt them.
 
 use std::collections::HashSet;
 use std::fs::{self, File, OpenOptions};
@@ -38,12 +36,12 @@ pub use mounts::network_file_system;
 use sweep::Sweep;
 pub use sweep::Swept;
 
-/// Directories remembered as durable; beyond it all are forgotten, which costs fsyncs and no more.
+/// Maximum directories cached as durable. On overflow the set is cleared, which only costs fsyncs.
 const DURABLE_DIRS_MAX: usize = 65_536;
-/// Ranges of up to this many bytes are read by the task that asks: that takes some microseconds, and some hundred to
-/// have another thread do it. Every strong read asks for the header of a slot.
+/// Largest range read inline, bytes: that takes a few microseconds, against hundreds on another thread. Every strong
+/// read fetches a slot header.
 const READ_AT_ONCE_BYTES: u64 = 128;
-/// Tries to find a free temporary name.
+/// Maximum attempts to find an unused temporary name.
 const TEMP_TRIES_MAX: u32 = 1_000;
 
 /// A bucket in a local directory.
@@ -54,9 +52,9 @@ pub struct LocalBucket {
 }
 
 impl LocalBucket {
-    /// Opens a directory, making it where it is missing.
+    /// Opens a directory, creating it if missing.
     ///
-    /// Errors: `Unavailable` with the reason of the operating system.
+    /// Errors: `Unavailable` with the OS error.
     #[allow(
         clippy::disallowed_methods,
         reason = "a tag that differs between processes; nothing durable has it"
@@ -75,7 +73,7 @@ impl LocalBucket {
             Err(error) => return Err(failed(error.to_string())),
         };
         let url = format!("file://{}", root.display());
-        // Two processes, even two containers with one process number, must not share a temporary name.
+        // Temporary names must differ between processes, even between containers with the same PID.
         let tag = std::hash::RandomState::new().build_hasher().finish();
         let disk = Arc::new(Disk {
             root,
@@ -87,8 +85,7 @@ impl LocalBucket {
         Ok(Self { disk, url })
     }
 
-    /// Whether there is such a directory; one that cannot be looked at counts as there, so that opening it
-    /// tells why.
+    /// Whether the directory exists. An inaccessible one counts as existing, so that opening it reports the cause.
     pub async fn exists(path: impl AsRef<Path>) -> bool {
         let path = path.as_ref().to_owned();
         #[allow(clippy::disallowed_methods)] // waits for the disk, does not compute
@@ -96,11 +93,11 @@ impl LocalBucket {
         !matches!(looked, Ok(Ok(false)))
     }
 
-    /// Removes temporary files that a crash left behind, an hour and more ago by the file system's clock.
+    /// Removes temporary files left by a crash that are at least an hour old by the file system's clock.
     ///
-    /// Visits the whole tree, one directory at a time, at most ten million entries; what cannot be read or
-    /// removed is counted and passed over. Errors: `Unavailable` where the directory takes no file, whose
-    /// time would tell the clock. Cancel safe: it stops after the directory it is in.
+    /// Walks the tree one directory at a time, up to ten million entries. Entries that cannot be read or removed are
+    /// counted and skipped. Errors: `Unavailable` if the file used to read the clock cannot be created. Cancel safe:
+    /// stops after the current directory.
     pub async fn sweep(&self) -> Result<Swept> {
         let url = self.url.clone();
         let begin = move |disk: &Disk| {
@@ -147,7 +144,7 @@ impl Bucket for LocalBucket {
             .run("create", key, move |disk| disk.create(&name, &bytes))
             .await;
         match outcome {
-            // The task died: nobody knows how far it came.
+            // The task died, so the outcome is unknown.
             Err(error @ StoreError::Indeterminate { .. }) => Ok(CreateOutcome::Unknown(error)),
             other => other,
         }
@@ -170,8 +167,8 @@ impl Bucket for LocalBucket {
     async fn get_range(&self, key: &str, range: Range<u64>) -> Result<GetOutcome, StoreError> {
         key::check("get_range", key)?;
         let name = key.to_owned();
-        // The allocator gives freed memory back to the thread that took it: one of a few here, one of hundreds where the
-        // disk is waited for, each of which would keep some.
+        // Allocate here: freed memory returns to the allocating thread, and each of hundreds of blocking threads would
+        // retain some.
         let n_bytes = range.end.saturating_sub(range.start);
         let bytes = Vec::with_capacity(n_bytes.min(limits::CACHE_GET_BYTES_MAX) as usize);
         if n_bytes <= READ_AT_ONCE_BYTES && self.disk.in_doubt.lock().is_empty() {
@@ -229,7 +226,7 @@ impl Bucket for LocalBucket {
     }
 }
 
-/// The blocking side.
+/// The blocking implementation.
 #[derive(Debug)]
 struct Disk {
     root: PathBuf,
@@ -237,7 +234,7 @@ struct Disk {
     temps: AtomicU64,
     /// Directories whose entry in their parent this process has synced.
     durable: Mutex<HashSet<PathBuf>>,
-    /// Directories with an entry of this process that may not be durable.
+    /// Directories in which this process created an entry that may not be durable.
     in_doubt: Mutex<HashSet<PathBuf>>,
 }
 
@@ -258,13 +255,13 @@ impl Disk {
         };
         let synced = match &linked {
             Ok(()) => self.sync_entries(&folder, linking),
-            // Whoever made it may have died before syncing: what we say exists must stay.
+            // The creator may have crashed before syncing, and `Exists` must imply durability.
             Err(error) if error.kind() == IoKind::AlreadyExists => {
                 self.sync_entries(&folder, linking)
             }
             Err(_) => Ok(()),
         };
-        // A temporary name left behind is never listed, so failing to remove it harms nobody.
+        // Failure is harmless: temporary names are never listed.
         let _ = fs::remove_file(&temp);
         match (linked, synced) {
             (Ok(()), Ok(())) => Ok(CreateOutcome::Created { store_date: None }),
@@ -291,7 +288,7 @@ impl Disk {
             .map_err(|error| sort("put", key, &error))
     }
 
-    /// Reads a range into `bytes`, which are empty.
+    /// Reads a range into the empty buffer `bytes`.
     fn read(
         &self,
         operation: &'static str,
@@ -312,7 +309,7 @@ impl Disk {
             }
             Err(error) => return Err(failed(error)),
         };
-        // The header of a slot, which every strong read asks for, takes one system call; a short read goes the long way.
+        // Fast path for the slot header that every strong read fetches: one system call. A short read falls through.
         if range.start == 0 && (1..=READ_AT_ONCE_BYTES).contains(&range.end) {
             bytes.resize(range.end as usize, 0);
             if file.read_exact(&mut bytes).is_ok() {
@@ -324,7 +321,7 @@ impl Disk {
             bytes.clear();
         }
         let metadata = file.metadata().map_err(failed)?;
-        // A directory holds keys; it is none.
+        // A directory is not an object.
         if metadata.is_dir() {
             return Ok(GetOutcome::Missing { store_date: None });
         }
@@ -341,8 +338,7 @@ impl Disk {
         }))
     }
 
-    /// Gives up the memory that caches a file, for others to use: writing into memory that is in use already is
-    /// several times as fast as having more of it.
+    /// Evicts a file from the page cache. Reusing pages is several times faster than faulting in new ones.
     fn let_go(&self, key: &str) {
         #[cfg(target_os = "linux")]
         if let Ok(file) = File::open(self.place(key).0) {
@@ -357,7 +353,7 @@ impl Disk {
         let (path, folder) = self.place(key);
         match fs::remove_file(path) {
             Ok(()) => {}
-            // Another process may have removed it without syncing yet: done must stay done.
+            // Sync anyway: another process may have removed it without syncing yet.
             Err(error) if is_missing(&error) => {}
             Err(error) => return Err(sort("delete", key, &error)),
         }
@@ -370,13 +366,13 @@ impl Disk {
         }
     }
 
-    /// Removes a directory that is empty, if its name is used once: that of a claim, a block of a log, a check of the
-    /// store. Another process may trust that one it has synced is durable, and the others come back.
+    /// Removes an empty single-use directory: that of a claim, a log block or a conformance run. Other directories
+    /// would be recreated while another process still considers them durable.
     fn remove_spent(&self, folder: &Path) {
         let below = folder.strip_prefix(&self.root).unwrap_or(folder);
         let depth = below.components().count();
         let is_scratch = below.starts_with("conformance") && depth > 1;
-        // It fails where there is anything in it.
+        // `remove_dir` fails unless the directory is empty.
         if (depth > 3 || is_scratch) && fs::remove_dir(folder).is_ok() {
             self.durable.lock().remove(folder);
             if let (true, Some(above)) = (is_scratch, folder.parent()) {
@@ -385,7 +381,7 @@ impl Disk {
         }
     }
 
-    /// Makes the entries of a directory durable, or puts it in doubt.
+    /// Syncs a directory, marking it as in doubt on failure.
     fn sync_entries(&self, folder: &Path, linking: Arrival) -> io::Result<()> {
         let synced = match linking.after_blocking() {
             Some(_) => Err(io::Error::other("failpoint l1")),
@@ -399,7 +395,7 @@ impl Disk {
         synced
     }
 
-    /// The path of a checked key, and the directory it lies in.
+    /// Returns the path and parent directory of a validated key.
     fn place(&self, key: &str) -> (PathBuf, PathBuf) {
         let path = self.root.join(key);
         let folder = path.parent().unwrap_or(&self.root).to_owned();
@@ -410,7 +406,7 @@ impl Disk {
     fn write_temp(&self, folder: &Path, bytes: &[u8]) -> io::Result<PathBuf> {
         self.make_durable(folder)?;
         let (temp, mut file) = match self.open_temp(folder) {
-            // Somebody removed the tree by hand: what we remembered is no longer true.
+            // The tree was removed externally, so the durable set is stale.
             Err(error) if error.kind() == IoKind::NotFound => {
                 self.durable.lock().clear();
                 self.make_durable(folder)?;
@@ -447,7 +443,7 @@ impl Disk {
         Err(io::Error::other("no free temporary name"))
     }
 
-    /// Makes a directory under the root and everything above it, each entry synced.
+    /// Creates a directory and its ancestors below the root, syncing each entry.
     fn make_durable(&self, folder: &Path) -> io::Result<()> {
         if folder == self.root || self.durable.lock().contains(folder) {
             return Ok(());
@@ -473,13 +469,12 @@ impl Disk {
     }
 }
 
-/// Makes the root with everything above it, and syncs the entries on the way where that is allowed.
+/// Creates the root and its ancestors, syncing their entries where permitted.
 fn open_root(path: &Path) -> io::Result<PathBuf> {
     let absolute = std::path::absolute(path)?;
     fs::create_dir_all(&absolute)?;
     let root = absolute.canonicalize()?;
-    // Any of these may have been made a moment ago, by us or by another process. Those we may not
-    // open we cannot have made.
+    // Any ancestor may just have been created, by this process or another. One we cannot open was not created by us.
     for above in root.ancestors().skip(1) {
         match sync_dir(above) {
             Err(error) if !certainly_refused(&error) => return Err(error),
@@ -500,12 +495,12 @@ fn sync_dir(dir: &Path) -> io::Result<()> {
     File::open(dir)?.sync_all()
 }
 
-/// No such file, or a file where a directory would have to be.
+/// Whether the file is missing or a parent is not a directory.
 fn is_missing(error: &io::Error) -> bool {
     matches!(error.kind(), IoKind::NotFound | IoKind::NotADirectory)
 }
 
-/// The system said no before it did anything.
+/// Whether the OS rejected the operation before it had any effect.
 fn certainly_refused(error: &io::Error) -> bool {
     matches!(
         error.kind(),
@@ -533,7 +528,7 @@ fn sort(operation: &'static str, key: &str, error: &io::Error) -> StoreError {
     }
 }
 
-/// The file's modification time, milliseconds; 0 where the system keeps none.
+/// The file's modification time, milliseconds; 0 if unavailable.
 fn modified(metadata: &fs::Metadata) -> Timestamp {
     let since = metadata
         .modified()

@@ -1,8 +1,8 @@
-//! The bucket: five operations, outcomes as types, nothing else.
+//! The object store abstraction: a few operations with typed outcomes.
 //!
-//! Owns: backends by URL, the laws they must keep, decorators (retry, count, instrument, fault),
-//! and the cache of segment files in front of it.
-//! Must not know: namespaces, slots, manifests. Read the `Bucket` trait first.
+//! Owns: backends by URL, their conformance checks, decorators (retry, count, instrument, fault), and the segment file cache.
+//! Must not know: namespaces, slots, manifests.
+//! Read the `Bucket` trait first.
 
 use std::fmt;
 use std::ops::Range;
@@ -47,44 +47,44 @@ pub use probe::probe;
 pub use proved::{Proved, read_proved};
 pub use resolve::{Resolved, create_once};
 
-/// What a put-if-absent did. A failure that certainly changed nothing is an `Err` instead.
+/// The outcome of a put-if-absent. A failure that definitely had no effect is an `Err` instead.
 #[derive(Debug)]
 pub enum CreateOutcome {
-    /// The object is ours and durable.
+    /// This call created the object, and it is durable.
     Created {
-        /// The store's own clock when it answered, where it tells one.
+        /// The store's clock at the response, if reported.
         store_date: Option<Timestamp>,
     },
-    /// An object of that name exists. It may be our own earlier attempt, and some stores answer this
-    /// although nothing was written: only reading it back decides.
+    /// The key exists, possibly from our own earlier attempt. Some stores also return this when nothing was written, so
+    /// only reading it back is conclusive.
     Exists,
-    /// No answer, or one that decides nothing: the object may appear now, later or never.
+    /// No response, or an inconclusive one: the object may appear immediately, later or never.
     Unknown(StoreError),
 }
 
-/// An object's bytes, or a part of them.
+/// The contents of an object or range.
 #[derive(Debug, Clone)]
 pub struct Fetched {
-    /// The bytes asked for; shorter only where the object ends.
+    /// The requested bytes, truncated at the end of the object.
     pub bytes: Bytes,
-    /// The store's own clock when it answered, where it tells one.
+    /// The store's clock at the response, if reported.
     pub store_date: Option<Timestamp>,
 }
 
-/// What a read found. That there is nothing is an answer like any other, and dated by the store's clock too.
+/// The outcome of a read. A missing object is not an error, and also carries the store's clock.
 #[derive(Debug, Clone)]
 pub enum GetOutcome {
-    /// The object is there.
+    /// The object exists.
     Found(Fetched),
-    /// There is no object of that name.
+    /// The object does not exist.
     Missing {
-        /// The store's own clock when it answered, where it tells one.
+        /// The store's clock at the response, if reported.
         store_date: Option<Timestamp>,
     },
 }
 
 impl GetOutcome {
-    /// The object, for callers to whom the date of its absence means nothing.
+    /// Returns the object, if it exists.
     pub fn found(self) -> Option<Fetched> {
         match self {
             Self::Found(fetched) => Some(fetched),
@@ -92,17 +92,17 @@ impl GetOutcome {
         }
     }
 
-    /// The object's bytes, for callers to whom no date means anything.
+    /// Returns the object's bytes, if it exists.
     pub fn into_bytes(self) -> Option<Bytes> {
         self.found().map(|fetched| fetched.bytes)
     }
 
-    /// Whether there is none.
+    /// Whether the object is missing.
     pub fn is_missing(&self) -> bool {
         matches!(self, Self::Missing { .. })
     }
 
-    /// The same answer with other bytes, where it has any.
+    /// Maps the object's bytes, if it exists.
     pub fn map_bytes(self, change: impl FnOnce(Bytes) -> Bytes) -> Self {
         match self {
             Self::Found(fetched) => Self::Found(Fetched {
@@ -114,10 +114,10 @@ impl GetOutcome {
     }
 }
 
-/// One row of a listing.
+/// An entry of a listing.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Listed {
-    /// The whole key.
+    /// The full key.
     pub key: String,
     /// Object size, bytes.
     pub size_bytes: u64,
@@ -125,10 +125,10 @@ pub struct Listed {
     pub last_modified: Timestamp,
 }
 
-/// How a store is reached; decides freshness and grace rules.
+/// The kind of backend, which determines freshness and grace rules.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum StoreKind {
-    /// `memory://`: dies with the process.
+    /// `memory://`: lost when the process exits.
     Memory,
     /// `file://`: a local directory.
     Local,
@@ -143,43 +143,41 @@ pub struct Attempts {
     waited_ms: u64,
 }
 
-/// The store as the rest of Elacsym sees it. Keys are relative to the bucket URL's prefix.
+/// The object store interface. Keys are relative to the bucket URL's prefix.
 ///
-/// Every method is cancel safe in the sense that dropping it leaves each object whole; a dropped
-/// `create` or `delete` may or may not have happened.
+/// Every method is cancel safe: dropping it never leaves a partial object, but a dropped `create` or `delete` may or
+/// may not have taken effect.
 #[async_trait]
 pub trait Bucket: Send + Sync + fmt::Debug {
-    /// Puts an object that must not exist yet, in exactly one attempt: no layer repeats it.
+    /// Puts an object if absent, in exactly one attempt: no layer retries it.
     async fn create(&self, key: &str, bytes: Bytes) -> Result<CreateOutcome, StoreError>;
-    /// Puts an object whatever was there. For advisory objects only.
+    /// Puts an object unconditionally. For advisory objects only.
     async fn put(&self, key: &str, bytes: Bytes) -> Result<(), StoreError>;
     /// Reads a whole object.
     async fn get(&self, key: &str) -> Result<GetOutcome, StoreError>;
-    /// Reads bytes `range` of an object, cut where it ends, empty where it starts at or past the end.
+    /// Reads a byte range, truncated at the end of the object; empty if it starts at or past the end.
     async fn get_range(&self, key: &str, range: Range<u64>) -> Result<GetOutcome, StoreError>;
-    /// Lists all keys that start with `prefix` (a plain string prefix) and sort after `start_after`,
-    /// sorted by bytes; the first `limit` of them, or all.
+    /// Lists up to `limit` keys that start with `prefix` (a plain string prefix) and sort after `start_after`, in byte order.
     async fn list(
         &self,
         prefix: &str,
         start_after: Option<&str>,
         limit: Option<usize>,
     ) -> Result<Vec<Listed>, StoreError>;
-    /// Deletes an object; one that is missing is done.
+    /// Deletes an object. Succeeds if it is missing.
     async fn delete(&self, key: &str) -> Result<(), StoreError>;
-    /// Says that hardly anybody on this machine will read an object soon. Advice: no read changes by it, and that
-    /// it failed is told to nobody.
+    /// Hints that the object will not be read again soon, so the backend may evict it from the page cache. Best effort.
     async fn let_go(&self, _key: &str) {}
-    /// Waits before the caller repeats a create, at least as long as the store asked; `false` once the retry budget is spent.
-    /// A bucket without a retry policy does not wait.
+    /// Waits before the caller retries a create, at least as long as the store requested; `false` once the retry budget
+    /// is spent. A bucket without a retry policy does not wait.
     async fn back_off(&self, _attempts: &mut Attempts, _retry_after_ms: Option<u64>) -> bool {
         true
     }
-    /// Whether keys that differ only by letter case may name one object. Listings still give the case that it was created with.
+    /// Whether keys that differ only in case may name the same object. Listings preserve the original case.
     fn may_ignore_case(&self) -> bool {
         false
     }
-    /// How the store is reached.
+    /// The kind of backend.
     fn kind(&self) -> StoreKind;
     /// The URL, without secrets, for messages.
     fn url(&self) -> &str;

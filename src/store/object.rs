@@ -1,7 +1,7 @@
-//! Buckets reached through `object_store`: over HTTP, and in memory.
+//! HTTP and in-memory buckets backed by `object_store`.
 //!
-//! Creates go through a client that never repeats a request, so that `Exists` is never our own first
-//! attempt; everything else through one that repeats what is safe to repeat.
+//! Creates use a client that never retries, so that `Exists` is never caused by a hidden first attempt. Other
+//! operations use a client that retries idempotent requests.
 
 use std::fmt;
 use std::ops::Range;
@@ -24,25 +24,25 @@ use super::transport::Exchange;
 use super::{Bucket, CreateOutcome, Fetched, GetOutcome, Listed, StoreError, StoreKind, key};
 use crate::types::Timestamp;
 
-/// Most pages one listing reads: bounds a store that always promises one more.
+/// Maximum pages per listing, in case a store returns continuation tokens forever.
 const LIST_PAGES_MAX: usize = 100_000;
 
 /// A bucket behind `object_store`.
 pub struct ObjectBucket {
-    /// Never repeats a request.
+    /// Never retries.
     once: Arc<dyn ObjectStore>,
-    /// Repeats what is idempotent.
+    /// Retries idempotent requests.
     retrying: Arc<dyn ObjectStore>,
     /// Lists by plain string prefix; absent in memory.
     pages: Option<Arc<dyn PaginatedListStore>>,
-    /// Put before every key, empty or ending in `/`.
+    /// Prefix of every key; empty or ending in `/`.
     root: String,
     kind: StoreKind,
     url: String,
 }
 
 impl ObjectBucket {
-    /// Makes an empty bucket that lives as long as this value.
+    /// Creates an empty in-memory bucket.
     pub fn memory() -> Self {
         let store: Arc<dyn ObjectStore> = Arc::new(InMemory::new());
         Self {
@@ -55,7 +55,7 @@ impl ObjectBucket {
         }
     }
 
-    /// Makes a bucket over HTTP; `root` is empty or ends in `/`, `url` has no secrets.
+    /// Creates an HTTP bucket. `root` is empty or ends in `/`; `url` contains no secrets.
     pub(super) fn http(clients: Clients, root: String, url: String) -> Self {
         Self {
             once: clients.once,
@@ -87,7 +87,7 @@ impl ObjectBucket {
         let (reply, exchange) = Exchange::of(self.retrying.get_opts(&path, options)).await;
         let outcome = match reply {
             Ok(reply) => match reply.bytes().await {
-                // It had begun to answer: whatever the client met while it asked for the rest, that was no refusal.
+                // The response had started, so a failure while reading the body is not a rejection.
                 Err(error) if !matches!(error, ObjectError::NotFound { .. }) => {
                     return Err(StoreError::indeterminate(operation, key, describe(&error)));
                 }
@@ -111,7 +111,7 @@ impl ObjectBucket {
         }
     }
 
-    /// Sorts the failure of an operation that may safely be asked again.
+    /// Classifies the failure of a retryable operation.
     fn failed(
         &self,
         operation: &'static str,
@@ -226,7 +226,7 @@ impl Bucket for ObjectBucket {
             Err(error) if !exchange.sent || refused(&error, exchange) => {
                 Err(StoreError::determinate("create", key, describe(&error)))
             }
-            // Also 429, which some stores answer to the loser of a race.
+            // Includes 429, which some stores return to the loser of a race.
             Err(error) => Ok(CreateOutcome::Unknown(
                 self.failed("create", key, &error, exchange),
             )),
@@ -248,13 +248,13 @@ impl Bucket for ObjectBucket {
 
     async fn get_range(&self, key: &str, range: Range<u64>) -> Result<GetOutcome, StoreError> {
         if range.start >= range.end {
-            // Not by HEAD: its 404 has no error code.
+            // HEAD would not do: its 404 carries no error code.
             return Ok(self.get_range(key, 0..1).await?.map_bytes(|_| Bytes::new()));
         }
         if self.kind != StoreKind::Memory {
             return self.fetch("get_range", key, Some(range)).await;
         }
-        // Memory refuses a range past the end without telling why; slicing costs nothing there.
+        // The memory store rejects a range past the end with an opaque error, and slicing is free.
         let whole = self.fetch("get_range", key, None).await?;
         Ok(whole.map_bytes(|bytes| {
             let n_bytes = bytes.len() as u64;
@@ -281,7 +281,7 @@ impl Bucket for ObjectBucket {
             }
             None => self.list_stream(prefix, start_after).await?,
         };
-        // No store is trusted to sort.
+        // Do not rely on the store's order.
         rows.sort_unstable_by(|a, b| a.key.as_bytes().cmp(b.key.as_bytes()));
         rows.truncate(limit.unwrap_or(usize::MAX));
         Ok(rows)
@@ -314,7 +314,7 @@ impl fmt::Debug for ObjectBucket {
     }
 }
 
-/// Whether the store understood and refused, so that asking again would be refused again.
+/// Whether the store definitely rejected the request, so that a retry would fail too.
 fn refused(error: &ObjectError, exchange: Exchange) -> bool {
     let by_kind = matches!(
         error,
@@ -328,13 +328,13 @@ fn refused(error: &ObjectError, exchange: Exchange) -> bool {
     exchange.is_refusal || by_kind
 }
 
-/// Filters again what the store was asked to filter: not every store does.
+/// Reapplies the listing filters, which some stores ignore.
 fn selected(key: &str, prefix: &str, start_after: Option<&str>) -> bool {
     key.starts_with(prefix) && start_after.is_none_or(|after| key > after)
 }
 
-/// The error's text on one line, bounded: stores answer with whole XML pages. Its innermost cause is added
-/// where the text leaves it out: "error sending request" alone tells nobody what to mend.
+/// Formats an error as one bounded line, since stores return whole XML pages. Appends the root cause if it is missing:
+/// "error sending request" alone is not actionable.
 fn describe(error: &ObjectError) -> String {
     let mut text = error.to_string();
     let cause = innermost(error).to_string();

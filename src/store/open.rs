@@ -1,4 +1,4 @@
-//! From a URL to a bucket.
+//! Opens buckets by URL.
 
 use std::sync::Arc;
 
@@ -10,12 +10,11 @@ use super::provider::{ClientConfig, Provider};
 use super::{Bucket, key};
 use crate::error::{Error, ErrorKind, Result};
 
-/// Opens the bucket a URL names: `file:///abs/dir`, a plain path, `memory://`, `s3://bucket/prefix`,
-/// `gs://bucket/prefix` or `az://container/prefix`. A missing local directory is made. Credentials
-/// are fetched; the store itself is not asked yet.
+/// Opens the bucket at `file:///abs/dir`, a plain path, `memory://`, `s3://bucket/prefix`, `gs://bucket/prefix` or
+/// `az://container/prefix`. Creates a missing local directory. Fetches credentials but does not contact the store.
 ///
-/// Errors: `InvalidRequest` (`invalid_store_url`) for a URL or settings that make no sense,
-/// `Unavailable` for a directory that cannot be used, and without credentials.
+/// Errors: `InvalidRequest` (`invalid_store_url`) for an invalid URL or settings, `Unavailable` for an unusable
+/// directory or missing credentials.
 pub async fn open(url: &str, options: &StoreOptions) -> Result<Arc<dyn Bucket>> {
     if let Some(path) = local_path(url)? {
         return Ok(Arc::new(LocalBucket::open(path).await?));
@@ -49,7 +48,7 @@ pub async fn open(url: &str, options: &StoreOptions) -> Result<Arc<dyn Bucket>> 
     Ok(place.bucket(Clients::connect(&config, options).await?))
 }
 
-/// The location of a bucket that was opened with `options`: its URL, and its endpoint where it has one. Has no secrets.
+/// Describes a bucket opened with `options`: its URL and endpoint, if any, without secrets.
 pub fn location(url: &str, options: &StoreOptions) -> String {
     let provider = url
         .split_once("://")
@@ -60,7 +59,7 @@ pub fn location(url: &str, options: &StoreOptions) -> String {
     }
 }
 
-/// Whether the local directory that a URL names exists; other stores are not asked: `true`.
+/// Whether the local directory at a URL exists; always `true` for other stores.
 ///
 /// Errors: `InvalidRequest` (`invalid_store_url`).
 pub async fn exists(url: &str) -> Result<bool> {
@@ -70,8 +69,8 @@ pub async fn exists(url: &str) -> Result<bool> {
     }
 }
 
-/// Removes the unfinished files that crashes left in a local directory; `None` for other stores, which
-/// leave none. Errors: as [`open`] and [`LocalBucket::sweep`].
+/// Removes temporary files left by crashes in a local directory; `None` for other stores, which have none. Errors: as
+/// [`open`] and [`LocalBucket::sweep`].
 pub async fn sweep(url: &str) -> Result<Option<Swept>> {
     let Some(path) = local_path(url)? else {
         return Ok(None);
@@ -79,7 +78,7 @@ pub async fn sweep(url: &str) -> Result<Option<Swept>> {
     LocalBucket::open(path).await?.sweep().await.map(Some)
 }
 
-/// The directory a URL names; `None` for a store that is none.
+/// Returns the directory a URL names; `None` if the store is not local.
 fn local_path(url: &str) -> Result<Option<String>> {
     match url.split_once("://") {
         None if url.is_empty() => Err(bad_url("empty store url: expected a path or a url")),
@@ -89,8 +88,8 @@ fn local_path(url: &str) -> Result<Option<String>> {
     }
 }
 
-/// The path of a `file://` URL: no host, percent signs decoded. `file://./dir` is relative to the working
-/// folder: no URL by the book, but what people write.
+/// Returns the percent-decoded path of a `file://` URL without a host. Also accepts the common but nonstandard
+/// `file://./dir`, relative to the working directory.
 fn file_path(rest: &str) -> Result<String> {
     if rest.starts_with("./") {
         return Ok(rest.to_owned());
@@ -108,7 +107,7 @@ fn file_path(rest: &str) -> Result<String> {
         .ok_or_else(|| bad_url(format!("invalid store url `file://{rest}`: not a path")))
 }
 
-/// A bucket and the prefix in it.
+/// A bucket name and key prefix.
 struct Place<'a> {
     scheme: &'a str,
     name: String,
@@ -120,7 +119,7 @@ impl<'a> Place<'a> {
     fn parse(scheme: &'a str, rest: &str) -> Result<Self> {
         let (name, prefix) = rest.split_once('/').unwrap_or((rest, ""));
         let legal = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
-        // An `@`, `:` or `?` here is a mistyped credential: it is refused and not repeated.
+        // An `@`, `:` or `?` here suggests a misplaced credential: reject it without echoing it.
         if name.is_empty() || !name.bytes().all(legal) {
             return Err(bad_url(format!(
                 "invalid store url: expected `{scheme}://bucket/prefix` with letters, digits, - _ . in the bucket"
@@ -158,11 +157,11 @@ impl<'a> Place<'a> {
     }
 }
 
-/// Chooses ring for TLS; whoever chose before keeps their choice.
+/// Installs ring as the TLS provider, unless one is already installed.
 pub fn provide_tls() {
     static ONCE: std::sync::Once = std::sync::Once::new();
     ONCE.call_once(|| {
-        // An error says that the process has a provider already, which is all we need.
+        // An error means that a provider is already installed.
         let _ = rustls::crypto::ring::default_provider().install_default();
     });
 }

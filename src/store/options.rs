@@ -1,8 +1,8 @@
-//! The options with which a store is opened.
+//! Options for opening a store.
 
 use crate::config::Environment;
 
-/// Settings of a store. Those that are `None` come from `environment`, then from the defaults of the provider.
+/// Store options. Fields left `None` fall back to `environment`, then to the provider's defaults.
 #[derive(Clone)]
 pub struct StoreOptions {
     /// Endpoint of a compatible server, such as `http://127.0.0.1:9000`.
@@ -15,15 +15,15 @@ pub struct StoreOptions {
     pub secret_access_key: Option<String>,
     /// Whether plain HTTP is allowed.
     pub allow_http: bool,
-    /// Longest wait for a reply or its next part, milliseconds; an upload gets a second more for each MiB.
+    /// Timeout for a response or its next chunk, milliseconds; uploads get an extra second per MiB.
     pub request_timeout_ms: u64,
     /// Connect timeout, milliseconds.
     pub connect_timeout_ms: u64,
-    /// Retries of an idempotent request by the client itself; creates are never repeated.
+    /// Client-level retries per idempotent request; creates are never retried.
     pub retries_max: usize,
-    /// The variables of the provider.
+    /// The provider's environment variables.
     pub environment: Environment,
-    /// Whether the cloud's instance metadata service is asked where no credentials are set.
+    /// Whether to query the instance metadata service if no credentials are set.
     pub instance_metadata: bool,
 }
 

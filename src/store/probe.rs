@@ -1,12 +1,12 @@
-//! Does the store take writes now? Asked by writing.
+//! Probes whether the store accepts writes.
 
 use bytes::Bytes;
 
 use super::{Bucket, CreateOutcome, StoreError};
 
-/// Creates `key`, of `bytes` zeros, and removes it again.
+/// Creates `key` with `bytes` zeros, then deletes it.
 ///
-/// Errors: what the store said to either. Cancel safe: the object may stay behind.
+/// Errors: those of either operation. Cancel safe: the object may be left behind.
 pub async fn probe(bucket: &dyn Bucket, key: &str, bytes: usize) -> Result<(), StoreError> {
     let created = match bucket.create(key, Bytes::from(vec![0; bytes])).await {
         Ok(CreateOutcome::Created { .. } | CreateOutcome::Exists) => Ok(()),

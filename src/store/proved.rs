@@ -1,4 +1,4 @@
-//! Small objects that prove themselves: what does not decode is read once more.
+//! Verified reads of small checksummed objects, retried once on corruption.
 
 use bytes::Bytes;
 
@@ -6,20 +6,20 @@ use super::{GetOutcome, StoreError};
 use crate::error::{ErrorKind, Result};
 use crate::types::Timestamp;
 
-/// What reading and decoding found.
+/// The outcome of a verified read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Proved<T> {
-    /// The object, decoded.
+    /// The decoded object.
     Found(T),
-    /// There is none.
+    /// The object does not exist.
     Missing {
-        /// The store's clock when it said so, where it tells one.
+        /// The store's clock at the response, if reported.
         store_date: Option<Timestamp>,
     },
 }
 
 impl<T> Proved<T> {
-    /// The object, for callers to whom the date of its absence means nothing.
+    /// Returns the object, if it exists.
     pub fn found(self) -> Option<T> {
         match self {
             Self::Found(found) => Some(found),
@@ -28,10 +28,9 @@ impl<T> Proved<T> {
     }
 }
 
-/// Reads an object and decodes it. Bytes that turn out to be damaged are read once more, past nothing: the
-/// fault may have been on the way.
+/// Reads and decodes an object. Rereads it once on corruption, which may have occurred in transit.
 ///
-/// Errors: of the store; what `decode` says of the second read. Cancel safe.
+/// Errors: those of the store, and of `decode` on the last read. Cancel safe.
 pub async fn read_proved<T, F>(
     key: &str,
     read: impl Fn() -> F,
@@ -43,7 +42,7 @@ where
     let mut damage = None;
     loop {
         let bytes = match (read().await?, damage.take()) {
-            // It was there, damaged: that it is gone now must not pass for its never having been.
+            // A corrupt object that has since vanished must not look as if it never existed.
             (GetOutcome::Missing { .. }, Some(damage)) => return Err(damage),
             (GetOutcome::Missing { store_date }, None) => {
                 return Ok(Proved::Missing { store_date });

@@ -1,4 +1,4 @@
-//! The client configuration of a cloud provider: its environment variables, and Elacsym's settings over them. Pure.
+//! Cloud client configuration: the provider's environment variables, overridden by Elacsym's settings. Pure.
 
 use std::collections::BTreeMap;
 use std::str::FromStr;
@@ -9,7 +9,7 @@ use object_store::gcp::GoogleConfigKey;
 
 use super::StoreOptions;
 
-/// The API that a store over HTTP speaks.
+/// The API of an HTTP store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Provider {
     S3,
@@ -27,7 +27,7 @@ impl Provider {
         }
     }
 
-    /// The sources of credentials that work, for messages.
+    /// The supported credential sources, for messages.
     pub(super) fn credential_sources(self) -> &'static str {
         match self {
             Self::S3 => {
@@ -70,7 +70,7 @@ impl Provider {
     }
 }
 
-/// Options of an `object_store` client by their canonical names. Has secrets, and therefore no `Debug`.
+/// Options of an `object_store` client, by canonical name. Contains secrets, hence no `Debug`.
 pub(super) struct ClientConfig {
     pub(super) provider: Provider,
     values: BTreeMap<String, String>,
@@ -112,7 +112,7 @@ impl ClientConfig {
             self.set("aws_region", region);
         }
         if let (Some(id), Some(secret)) = (&options.access_key_id, &options.secret_access_key) {
-            // The token belongs to the key of the environment; without one, to a temporary key of the settings.
+            // The token belongs to the environment's key or, if there is none, to a temporary key in the settings.
             if !self
                 .get("aws_access_key_id")
                 .map_or(id.starts_with("ASIA"), |other| other == id)
@@ -179,7 +179,7 @@ impl ClientConfig {
         .any(|name| self.is_on(name))
     }
 
-    /// Sets all options on a builder of the provider.
+    /// Applies all options to the provider's builder.
     pub(super) fn apply<B, K: FromStr>(
         &self,
         builder: B,
@@ -192,7 +192,7 @@ impl ClientConfig {
             })
     }
 
-    /// The endpoint that requests go to, without a user, a password or a query; `None` where it is no URL.
+    /// The effective endpoint, without user, password or query; `None` if it is not a URL.
     pub(super) fn endpoint(&self) -> Option<String> {
         let either = |first, second| self.get(first).or(self.get(second));
         let (given, default) = match self.provider {

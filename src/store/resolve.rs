@@ -1,29 +1,28 @@
-//! Creating an object that has one possible content per owner: names, genesis, manifests.
+//! Idempotent creation of objects with one possible content per owner: names, genesis, manifests.
 
 use bytes::Bytes;
 
 use super::{Attempts, Bucket, CreateOutcome, GetOutcome, StoreError};
 use crate::error::{Error, Result};
 
-/// How often an unclear create is tried again before its outcome is declared unknown.
+/// Maximum attempts before the outcome of a create is declared unknown.
 const TRIES_MAX: u32 = 5;
 
-/// Whose bytes lie under the key now.
+/// The owner of the stored object.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Resolved {
-    /// Ours, byte for byte (an equal object of another writer counts as ours).
+    /// The bytes equal ours, even if another writer stored them.
     Ours,
-    /// Somebody else's.
+    /// Another writer's bytes.
     Other(Bytes),
 }
 
-/// Creates an object and finds out what happened: `Exists` and `Unknown` are answered by reading the
-/// object back and comparing all bytes.
+/// Creates an object, resolving `Exists` and `Unknown` by reading it back and comparing all bytes.
 ///
-/// Only for keys that this owner never writes with two contents. Cancel safety: the object may or may
-/// not appear; calling again with the same bytes answers `Ours` if it did.
+/// Only for keys that this owner always writes with the same content. Cancel safety: the object may or may not appear;
+/// calling again with the same bytes returns `Ours` if it did.
 ///
-/// Errors: `Unavailable` where certainly nothing was written, else `OutcomeUnknown`.
+/// Errors: `Unavailable` if definitely nothing was written, otherwise `OutcomeUnknown`.
 pub async fn create_once(bucket: &dyn Bucket, key: &str, bytes: Bytes) -> Result<Resolved> {
     let mut doubt: Option<StoreError> = None;
     let mut attempts = Attempts::default();
@@ -36,7 +35,7 @@ pub async fn create_once(bucket: &dyn Bucket, key: &str, bytes: Bytes) -> Result
             Ok(CreateOutcome::Created { .. }) => return Ok(Resolved::Ours),
             Ok(CreateOutcome::Exists) => {}
             Ok(CreateOutcome::Unknown(error)) => doubt = Some(error),
-            // Refused now; an attempt before this one may still appear.
+            // This attempt was rejected, but an earlier one may still take effect.
             Err(error) => {
                 return Err(match doubt {
                     Some(earlier) => outcome_unknown(key, earlier),

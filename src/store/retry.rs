@@ -1,4 +1,4 @@
-//! Repeats what is safe to repeat: reads, listings, deletes and unconditional puts. Never a create.
+//! Retries idempotent operations: reads, listings, deletes and unconditional puts. Never retries a create.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -11,23 +11,23 @@ use super::{Attempts, Bucket, CreateOutcome, GetOutcome, Listed, StoreError, Sto
 use crate::runtime::clock::sleep_ms;
 use crate::types::{Clock, Entropy};
 
-/// Further tries that may be saved up: an outage costs so many, then one try for each operation.
+/// Capacity of the retry quota. Once an outage exhausts it, each operation gets a single attempt.
 const CREDIT_TRIES: u32 = 100;
 
-/// Successes that earn one further try. A store that is overloaded gets a fifth more requests, not five times as many.
+/// Successes needed to earn one retry, so an overloaded store gets a fifth more requests, not five times as many.
 /// Source: the retry quota of the AWS SDKs, SDKs and Tools Reference Guide, "Retry behavior".
 const SUCCESSES_A_TRY: u32 = 5;
 
-/// How much patience an operation has.
+/// Retry limits and backoff.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RetryPolicy {
-    /// Most tries, the first one counted; at least 1.
+    /// Maximum attempts, including the first; at least 1.
     pub tries_max: u32,
-    /// No further try starts after this many milliseconds.
+    /// Deadline for starting a retry, milliseconds.
     pub total_ms_max: u64,
-    /// Longest wait before the second try, milliseconds; doubles with each try.
+    /// Maximum backoff before the first retry, milliseconds; doubles with each attempt.
     pub backoff_ms_first: u64,
-    /// Longest wait of all, milliseconds.
+    /// Backoff cap, milliseconds.
     pub backoff_ms_max: u64,
 }
 
@@ -43,8 +43,7 @@ impl Default for RetryPolicy {
 }
 
 impl RetryPolicy {
-    /// The wait after `n_failed` failures, milliseconds: anything from nothing to the doubled bound, so
-    /// that many waiters do not come back together.
+    /// The backoff after `n_failed` failures, milliseconds: exponential with full jitter, to avoid a thundering herd.
     pub fn backoff_ms(&self, n_failed: u32, random: u128) -> u64 {
         let doubled = self
             .backoff_ms_first
@@ -54,7 +53,7 @@ impl RetryPolicy {
     }
 }
 
-/// A bucket whose idempotent operations are tried again when the failure may pass.
+/// A bucket layer that retries idempotent operations after transient failures.
 #[derive(Debug, Clone)]
 pub struct Retrying {
     inner: Arc<dyn Bucket>,
@@ -64,7 +63,7 @@ pub struct Retrying {
     pub(super) credit: Arc<Credit>,
 }
 
-/// The further tries that all operations together may still make, in successes that pay for them.
+/// The retry quota shared by all operations, counted in successes.
 #[derive(Debug)]
 pub(super) struct Credit(AtomicU32);
 
@@ -76,7 +75,7 @@ impl Default for Credit {
 
 impl Credit {
     pub(super) fn earn(&self) {
-        // Full in all quiet times: then nothing is written that others read.
+        // The quota is normally full, so this avoids writing to a shared cache line.
         if self.0.load(Ordering::Relaxed) < CREDIT_TRIES * SUCCESSES_A_TRY {
             self.0.fetch_add(1, Ordering::Relaxed);
         }

@@ -1,4 +1,4 @@
-//! The HTTP transport under `object_store`: time limits by size, the store's error codes, `Retry-After`, and the store's clock.
+//! The HTTP transport under `object_store`: size-based timeouts, error codes, `Retry-After`, and the store's clock.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -17,35 +17,35 @@ use crate::runtime::clock::within_ms;
 use crate::telemetry::Span;
 use crate::types::Timestamp;
 
-/// Time that an upload gets for each MiB beyond the time of any request: enough for 8 Mbit/s.
+/// Extra timeout per uploaded MiB: enough for 8 Mbit/s.
 const UPLOAD_MS_A_MIB: u64 = 1_000;
-/// Longest error page that is read.
+/// Maximum size of an error body.
 const ERROR_BYTES_MAX: usize = 64 << 10;
-/// Wait after a write was answered 429 without `Retry-After`: Google Cloud Storage and R2 allow one write a second for a key.
+/// Backoff after a write gets 429 without `Retry-After`: Google Cloud Storage and R2 allow one write per key per second.
 const KEY_INTERVAL_MS: u64 = 1_000;
 
 tokio::task_local! {
     static EXCHANGE: Cell<Exchange>;
 }
 
-/// The last attempt of a request. `object_store` passes none of this on with an error.
+/// Details of a request's last attempt, which `object_store` errors omit.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Exchange {
     /// Whether the store may have seen the request; false without credentials or a connection.
     pub(super) sent: bool,
     pub(super) status: Option<u16>,
-    /// Whether the store understood and refused, so that it would refuse again.
+    /// Whether the store definitely rejected the request, so that a retry would fail too.
     pub(super) is_refusal: bool,
     /// Whether a range starts at or past the end of the object.
     pub(super) is_past_end: bool,
     /// The `Date` of the reply, to the second.
     pub(super) date: Option<Timestamp>,
-    /// The wait that the store asks for.
+    /// The retry delay requested by the store.
     pub(super) retry_after_ms: Option<u64>,
 }
 
 impl Exchange {
-    /// Runs a call of `object_store`, and returns its outcome with the last exchange that it made.
+    /// Runs an `object_store` call and returns its result with its last exchange.
     pub(super) async fn of<T>(call: impl Future<Output = T> + Send) -> (T, Self) {
         EXCHANGE
             .scope(Cell::default(), async {
@@ -107,7 +107,7 @@ fn error_code<'a>(headers: &'a HeaderMap, page: &'a str) -> Option<&'a str> {
 /// The connector for requests to the store.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct StoreConnector {
-    /// Longest wait for a reply to begin, and for each further part of it.
+    /// Timeout for the start of a response, and for each later chunk.
     pub(super) timeout_ms: u64,
 }
 
@@ -175,7 +175,7 @@ impl HttpService for Transport {
         let code = error_code(&head.headers, &page).unwrap_or_default();
         let exchange = Exchange::answered(&method, status, &head.headers, code);
         exchange.record();
-        // `object_store` takes every 404 for a missing object, and a strong read takes a missing slot for the end of the log.
+        // `object_store` treats every 404 as a missing object, and a strong read treats a missing slot as the end of the log.
         if status == 404 && !matches!(code, "NoSuchKey" | "BlobNotFound") {
             let reason = match exchange.is_refusal {
                 true => format!("the bucket does not exist ({code}): create it, or correct `storage.url`"),

@@ -15,9 +15,9 @@ use crate::error::{Error, ErrorKind, Result};
 
 const LEVELS: [&str; 6] = ["error", "warn", "info", "debug", "trace", "off"];
 
-/// Installs the process's log subscriber. A `RUST_LOG` that is no filter is told on a log line, and `log.level` holds.
+/// Installs the global log subscriber. An invalid `RUST_LOG` logs a warning and falls back to `log.level`.
 ///
-/// Errors: `InvalidRequest` if `log.level` is no filter, `Internal` if a subscriber is installed already.
+/// Errors: `InvalidRequest` if `log.level` is invalid, `Internal` if a subscriber is already installed.
 pub fn init(settings: &LogSettings) -> Result<()> {
     let colours = std::io::stderr().is_terminal();
     let subscriber = subscriber(settings, std::io::stderr, colours)?;
@@ -55,8 +55,8 @@ where
     })
 }
 
-/// Lets the first, second, fourth, eighth and so on of foyer's complaints through: it has one of many lines for every part that it cannot
-/// read or write, and a full disk has no end of those.
+/// Rate-limits foyer's warnings and errors to the 1st, 2nd, 4th, 8th and so on. foyer logs a multi-line message for
+/// every failed read or write, which floods the log on a full disk.
 fn seldom<S: Subscriber>() -> impl Layer<S> {
     let is_complaint =
         |line: &Metadata<'_>| line.target().starts_with("foyer") && *line.level() <= Level::WARN;
@@ -70,8 +70,8 @@ fn seldom<S: Subscriber>() -> impl Layer<S> {
     })
 }
 
-/// Parses `RUST_LOG` as other programs do: a word alone may be a target, such as `elacsym`. Errors: the reason; one is
-/// that the word is nearly a level, since `debg` would turn the log off.
+/// Parses `RUST_LOG` conventionally: a bare word may be a target, such as `elacsym`. Errors: the reason. A misspelled
+/// level is an error, since `debg` would turn logging off.
 fn parse_rust_log(filter: &str) -> std::result::Result<EnvFilter, String> {
     let typing_error = |word: &str| {
         let near = |level: &&str| strsim::damerau_levenshtein(word, level) == 1;
@@ -88,8 +88,7 @@ fn parse_rust_log(filter: &str) -> std::result::Result<EnvFilter, String> {
     parsed.map_err(|error| format!("`{filter}`: {error}"))
 }
 
-/// A filter's directive may be a bare target, which makes `inf` mean the target `inf`: a word alone must
-/// be a level.
+/// Parses `log.level`. A bare word must be a level; otherwise `inf` would be accepted as a target.
 fn parse_filter(level: &str) -> Result<EnvFilter> {
     let refuse = || {
         let message = format!(
@@ -108,7 +107,7 @@ fn parse_filter(level: &str) -> Result<EnvFilter> {
         .map_err(|error| refuse().with_source(error))
 }
 
-/// The filter without a library that tells each time it opens and closes; whoever names it hears it.
+/// Silences foyer's open and close messages, unless the filter names foyer explicitly.
 fn quieted(filter: &str) -> String {
     let is_told = |word: &str| {
         ["info", "debug"]
@@ -234,7 +233,7 @@ mod tests {
             ("elacsym::wal=info,off", 1),
             ("warn,hyper=info", 1),
             ("error", 0),
-            // None of these is a filter: `info`, the default, holds.
+            // Invalid filters fall back to the default, `info`.
             ("info,elacsym=loud", 2),
             ("debg", 2),
             ("=", 2),

@@ -1,6 +1,6 @@
 //! Every metric of a node: one struct per subsystem, units in the names, registered once.
 //!
-//! Labels have few values, all of them ours: a key or a path of a caller is never one, and a namespace only in `usage.rs`.
+//! Labels have low cardinality and never contain client keys or paths. Only `usage.rs` labels by namespace.
 
 mod cache;
 mod compaction;
@@ -25,27 +25,27 @@ pub use write::WriteMetrics;
 
 use crate::error::{Error, Result};
 
-/// From a memory hit to a cold query over a slow store, seconds.
+/// Latency buckets, from a memory hit to a cold query over a slow store, seconds.
 const SECONDS_BUCKETS: [f64; 18] = [
     0.0001, 0.0002, 0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0,
     10.0, 20.0, 60.0,
 ];
 
-/// Requests of one commit group: powers of two.
+/// Buckets for requests per group commit: powers of two.
 const GROUP_BUCKETS: [f64; 11] = [
     1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0, 128.0, 256.0, 512.0, 1_024.0,
 ];
 
-/// All metrics of one node, with a registry of their own, so that tests do not share numbers.
+/// All metrics of a node, in their own registry so that tests are isolated.
 #[derive(Debug)]
 pub struct Metrics {
-    /// The HTTP edge.
+    /// The HTTP server.
     pub http: HttpMetrics,
     /// The commit log.
     pub wal: WalMetrics,
     /// Writes.
     pub write: WriteMetrics,
-    /// The export of spans.
+    /// Span export.
     pub trace: TraceMetrics,
     /// Queries.
     pub query: QueryMetrics,
@@ -55,21 +55,21 @@ pub struct Metrics {
     pub cache: CacheMetrics,
     /// Flushes.
     pub flush: FlushMetrics,
-    /// Indexes built later than their segments.
+    /// Index builds for existing segments.
     pub index_build: IndexBuildMetrics,
     /// Merges of segments.
     pub compaction: CompactionMetrics,
-    /// Collecting garbage.
+    /// Garbage collection.
     pub gc: GcMetrics,
-    /// The search for work that other nodes left.
+    /// Discovery of work left by other nodes.
     pub finder: FinderMetrics,
-    /// Damaged objects.
+    /// Corrupt objects.
     pub damage: DamageMetrics,
     registrar: Registrar,
 }
 
 impl Metrics {
-    /// Makes and registers all metrics. Errors: `Internal` if two have the same name.
+    /// Creates and registers all metrics. Errors: `Internal` on a duplicate name.
     pub fn new() -> Result<Self> {
         let mut registrar = Registrar::default();
         registrar.process()?;
@@ -91,7 +91,7 @@ impl Metrics {
         })
     }
 
-    /// The registry, for collectors of other floors.
+    /// The registry, for collectors in other layers.
     pub fn registry(&self) -> &Registry {
         &self.registrar.registry
     }
@@ -102,19 +102,19 @@ impl Metrics {
         self.registrar.render()
     }
 
-    /// The names of all metrics of Elacsym's own, also of those that have no value yet.
+    /// The names of all Elacsym metrics, including those with no value yet.
     pub fn names(&self) -> &[&'static str] {
         &self.registrar.names
     }
 }
 
-/// The HTTP edge.
+/// HTTP server metrics.
 #[derive(Debug)]
 pub struct HttpMetrics {
     requests: IntCounterVec,
     errors: IntCounterVec,
     seconds: HistogramVec,
-    /// Requests that have begun and not ended.
+    /// Requests in flight.
     pub inflight_requests: IntGauge,
 }
 
@@ -143,13 +143,12 @@ impl HttpMetrics {
         })
     }
 
-    /// Counts an error by the `type` that its answer has.
+    /// Counts an error by the `type` in its response.
     pub fn count_error(&self, route: &'static str, code: &'static str) {
         self.errors.with_label_values(&[route, code]).inc();
     }
 
-    /// Records one answered request. `route` is the router's pattern, never the path as sent; `method` is
-    /// counted as `other` unless HTTP defines it.
+    /// Records a completed request. `route` is the router's pattern, never the raw path; nonstandard methods count as `other`.
     pub fn observe(&self, route: &'static str, method: &str, status: u16, seconds: f64) {
         let status = status.to_string();
         self.requests
@@ -159,21 +158,21 @@ impl HttpMetrics {
     }
 }
 
-/// A method is the caller's own text: unknown ones share one label value.
+/// Returns the label for a method. Methods are client input, so unknown ones share one value.
 pub fn known_method(method: &str) -> &'static str {
     const METHODS: [&str; 7] = ["GET", "POST", "PUT", "PATCH", "DELETE", "HEAD", "OPTIONS"];
     let known = METHODS.into_iter().find(|known| *known == method);
     known.unwrap_or("other")
 }
 
-/// How a commit of a group of writes ended.
+/// The outcome of a group commit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AppendOutcome {
-    /// In the bucket and acknowledged.
+    /// Durable and acknowledged.
     Committed,
-    /// Certainly not in the bucket.
+    /// Definitely not written.
     Failed,
-    /// Perhaps in the bucket.
+    /// Possibly written.
     Unknown,
 }
 
@@ -198,13 +197,13 @@ pub struct WalMetrics {
     group_requests: Histogram,
     /// Time from a commit on another node until this one applied it.
     pub replication_lag_seconds: Histogram,
-    /// Slots that another node took first.
+    /// Slot races lost to another node.
     pub lost_slots_total: IntCounter,
-    /// Anchor checks of commits and of reads that did not hold: the namespace was opened again.
+    /// Failed anchor checks of commits and reads; each reopens the namespace.
     pub anchor_failures_total: IntCounter,
-    /// Group commits whose requests were answered `outcome_unknown`.
+    /// Group commits that ended in `outcome_unknown`.
     pub unknown_outcomes_total: IntCounter,
-    /// Manifests of one seq with different bytes: a bug, and data needs a human.
+    /// Conflicting manifests for the same seq: a bug that needs operator attention.
     pub divergence_alarms_total: IntCounter,
 }
 
@@ -216,7 +215,7 @@ impl WalMetrics {
             &["outcome"],
         )?;
         for outcome in AppendOutcome::ALL {
-            // Shown as 0 from the start: an alert needs a series to watch.
+            // Export 0 from the start, so that alerts have a series to watch.
             appends.with_label_values(&[outcome.label()]);
         }
         Ok(Self {
@@ -270,9 +269,9 @@ pub struct NamespaceMetrics {
     pub open_namespaces: IntGauge,
     /// Namespaces closed: idle, or too many.
     pub closed_total: IntCounter,
-    /// Bytes of rows that are in no segment yet, over all namespaces.
+    /// Bytes of unflushed rows across all namespaces.
     pub tail_bytes: IntGauge,
-    /// Such rows.
+    /// Unflushed rows across all namespaces.
     pub tail_rows: IntGauge,
 }
 
@@ -297,14 +296,14 @@ impl NamespaceMetrics {
     }
 }
 
-/// Flushes: the tail becoming segments.
+/// Flush metrics.
 #[derive(Debug, Clone)]
 pub struct FlushMetrics {
     /// Flushes that failed; the rows stay in the log.
     pub failures_total: IntCounter,
     /// Rows moved into segments.
     pub rows_total: IntCounter,
-    /// How long flushes took, failed ones left out.
+    /// Duration of successful flushes.
     pub seconds: Histogram,
 }
 
@@ -326,16 +325,16 @@ impl FlushMetrics {
     }
 }
 
-/// Index files built later than their segments.
+/// Index builds for existing segments.
 #[derive(Debug, Clone)]
 pub struct IndexBuildMetrics {
-    /// Builds that failed or came to nothing; queries read the documents instead.
+    /// Failed or discarded builds; queries scan the documents instead.
     pub failures_total: IntCounter,
-    /// Index files that could not be read and were built again.
+    /// Unreadable index files that were rebuilt.
     pub repairs_total: IntCounter,
     /// Rows of segments that got a new index file.
     pub rows_total: IntCounter,
-    /// How long building one took, failed ones left out.
+    /// Duration of successful builds.
     pub seconds: Histogram,
 }
 
@@ -363,16 +362,16 @@ impl IndexBuildMetrics {
     }
 }
 
-/// The search for work that other nodes left.
+/// Discovery of work left by other nodes.
 #[derive(Debug)]
 pub struct FinderMetrics {
     /// Dirty hints written.
     pub hints_put_total: IntCounter,
-    /// Dirty hints that are damaged or of an unknown kind.
+    /// Dirty hints that are corrupt or of an unknown kind.
     pub hints_damaged_total: IntCounter,
-    /// Flushes of namespaces that were found due.
+    /// Flushes triggered by the finder.
     pub flushes_total: IntCounter,
-    /// What could not be done and is tried again later.
+    /// Failed steps, retried later.
     pub failures_total: IntCounter,
 }
 
@@ -399,14 +398,14 @@ impl FinderMetrics {
     }
 }
 
-/// Damaged objects.
+/// Corruption metrics.
 #[derive(Debug)]
 pub struct DamageMetrics {
-    /// Objects that this node found damaged or lost.
+    /// Objects that this node found corrupt or missing.
     pub quarantined_objects_total: IntCounter,
-    /// Queries that were answered without segments that could not be read.
+    /// Queries that skipped unreadable segments.
     pub degraded_queries_total: IntCounter,
-    /// Queries that read documents because an index could not be read.
+    /// Queries that scanned documents because an index was unreadable.
     pub unindexed_queries_total: IntCounter,
 }
 
@@ -429,7 +428,7 @@ impl DamageMetrics {
     }
 }
 
-/// Makes metrics and remembers their names.
+/// Registers metrics and records their names.
 #[derive(Debug, Default)]
 struct Registrar {
     registry: Registry,
@@ -497,7 +496,7 @@ impl Registrar {
         Ok(metric)
     }
 
-    /// CPU time, memory and open files of the process, under the names everybody uses.
+    /// Registers the standard process metrics: CPU time, memory and open files.
     #[cfg(target_os = "linux")]
     fn process(&mut self) -> Result<()> {
         let collector = prometheus::process_collector::ProcessCollector::for_self();

@@ -1,6 +1,7 @@
 //! Telemetry of a node: metrics, traces and log lines.
 //!
-//! Owns: the registry, every metric's name and buckets, spans and their export, the log subscriber. Must not know: who records.
+//! Owns: the registry, metric names and buckets, spans and their export, the log subscriber.
+//! Must not know: its callers.
 //! Read `metrics.rs` first.
 
 pub mod log;

@@ -1,6 +1,6 @@
-//! The export of spans over OTLP, configured by the `OTEL_*` variables.
+//! OTLP span export, configured by the `OTEL_*` variables.
 //!
-//! Spans pass through a bounded queue to a thread of the SDK. A collector that is slow or gone costs spans, never requests.
+//! Spans reach an SDK thread through a bounded queue. A slow or unreachable collector loses spans but never delays requests.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -20,15 +20,15 @@ use super::sampler::HeadSampler;
 use super::trace::TRACER;
 use crate::config::Environment;
 
-/// Longest wait for the last spans at shutdown.
+/// Timeout for flushing spans at shutdown.
 const SHUTDOWN: Duration = Duration::from_secs(2);
 
-/// A running export, which sends its last spans when it is dropped.
+/// A running exporter. Flushes remaining spans on drop.
 #[derive(Debug)]
 pub struct Export(SdkTracerProvider);
 
 impl Export {
-    /// Turns tracing on where the variables ask for it. Variables that cannot be used are logged, and leave it off.
+    /// Enables tracing if the environment configures it. Invalid variables are logged and leave it off.
     ///
     /// Needs a multi-threaded runtime, and a TLS provider.
     pub fn start(environment: &Environment, metrics: &TraceMetrics) -> Option<Self> {
@@ -69,7 +69,7 @@ impl Drop for Export {
     }
 }
 
-/// An option of the exporter; that for traces wins over that for all signals.
+/// Returns an exporter option, preferring the trace-specific variable to the general one.
 fn option<'a>(environment: &'a Environment, name: &str) -> Option<&'a str> {
     ["TRACES_", ""]
         .iter()

@@ -1,4 +1,4 @@
-//! Head sampling: the choice of the traces that are recorded.
+//! Head sampling of traces.
 
 use std::cell::Cell;
 
@@ -8,10 +8,10 @@ use opentelemetry_sdk::trace::{
     IdGenerator, RandomIdGenerator, Sampler, SamplingDecision, SamplingResult, ShouldSample,
 };
 
-/// Decisions that are drawn at once.
+/// Decisions drawn per batch.
 const DRAWN: u32 = u64::BITS - 1;
 
-/// The configured sampler, which decides for requests and for jobs without a sampled cause.
+/// The configured sampler, used for requests and for jobs with no sampled parent or link.
 #[derive(Debug, Clone)]
 pub(super) struct HeadSampler(pub(super) Box<dyn ShouldSample>);
 
@@ -22,7 +22,7 @@ impl HeadSampler {
     #[inline]
     pub(super) fn samples_root(&self) -> bool {
         thread_local! {
-            /// A bit for each decision, below a leading one.
+            /// A bit per decision, below a sentinel bit.
             static DECISIONS: Cell<u64> = const { Cell::new(1) };
         }
         let decisions = match DECISIONS.get() {
@@ -46,7 +46,7 @@ impl HeadSampler {
 }
 
 impl ShouldSample for HeadSampler {
-    /// Decides for a request with a `traceparent`. Any other span is started only where it is to be recorded.
+    /// Samples requests that carry a `traceparent`. Other spans are only started if already sampled.
     fn should_sample(
         &self,
         parent: Option<&Context>,

@@ -5,7 +5,7 @@ fn metrics() -> Metrics {
     Metrics::new().expect("names are unique")
 }
 
-/// Asserts that the text format holds the line `line`.
+/// Asserts that the rendered metrics contain `line`.
 fn shows(metrics: &Metrics, line: &str) {
     let text = metrics.render();
     assert!(
@@ -14,7 +14,7 @@ fn shows(metrics: &Metrics, line: &str) {
     );
 }
 
-/// One value for every metric, so that families with labels appear.
+/// Records a value for every labelled family, so that all are rendered.
 fn record_everything(metrics: &Metrics) {
     metrics
         .http
@@ -128,7 +128,7 @@ fn no_label_is_a_namespace() {
         .lines()
         .filter(|line| line.starts_with("elacsym_"))
     {
-        // A value may hold braces and commas of its own: names stand right before `="`.
+        // Values may contain braces and commas, so locate names by the following `="`.
         for before in line.rsplit("=\"").skip(1) {
             let name = before.rsplit(['{', ',']).next().unwrap_or(before);
             assert!(allowed.contains(&name), "label `{name}` in `{line}`");

@@ -1,7 +1,7 @@
 //! Spans: the operations of a request, and the links from writes to their commit, flush and merge.
 //!
-//! A [`Span`] of a request that is not sampled is empty, and costs a branch. The current span travels with a future through
-//! [`Span::scope`]; a spawned task starts without one.
+//! The [`Span`] of an unsampled request is empty and costs one branch. [`Span::scope`] propagates the current span
+//! through a future; a spawned task starts without one.
 
 use std::collections::VecDeque;
 use std::fmt::Display;
@@ -24,18 +24,18 @@ use super::sampler::HeadSampler;
 
 static TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
 
-/// Most spans that wait for one flush or merge to link to them.
+/// Maximum spans retained for a flush or merge to link to.
 const LINKS_MAX: usize = 64;
 
 /// The tracer of the process and its sampler; unset while tracing is off.
 pub(super) static TRACER: OnceLock<(SdkTracer, HeadSampler)> = OnceLock::new();
 
-/// A handle of a span, which ends when the last handle is dropped.
+/// A span handle. The span ends when the last handle is dropped.
 #[derive(Debug, Clone, Default)]
 pub struct Span(Option<Context>);
 
 impl Span {
-    /// Starts the span of a request, below the one that its `traceparent` names.
+    /// Starts a request span, as a child of its `traceparent` if present.
     pub fn server(route: &'static str, headers: &HeaderMap) -> Self {
         let Some((_, sampler)) = TRACER.get() else {
             return Self::default();
@@ -69,7 +69,7 @@ impl Span {
         Self::start(SpanBuilder::from_name(name).with_links(links), &parent)
     }
 
-    /// Starts the span of work that several requests share: a child of the first that is sampled, linked with the others.
+    /// Starts a span for work shared by several requests: a child of the first sampled one, linked to the others.
     pub fn shared<'a>(name: &'static str, requests: impl Iterator<Item = &'a Self>) -> Self {
         let mut sampled = requests
             .filter_map(|request| request.0.as_ref())
@@ -120,7 +120,7 @@ impl Span {
         }
     }
 
-    /// Starts a span. That of a caller's trace is passed on and logged even where it is not sampled.
+    /// Starts a span. A span in a caller's trace is propagated and logged even if unsampled.
     #[cold]
     fn start(builder: SpanBuilder, parent: &Context) -> Self {
         Self(
@@ -139,13 +139,13 @@ impl Span {
         }
     }
 
-    /// Sets an attribute of text.
+    /// Sets a string attribute.
     #[inline]
     pub fn text(&self, key: &'static str, value: impl Display) -> &Self {
         self.record(|span| span.set_attribute(KeyValue::new(key, value.to_string())))
     }
 
-    /// Sets an attribute that is a number.
+    /// Sets an integer attribute.
     #[inline]
     pub fn number(&self, key: &'static str, value: impl TryInto<i64>) -> &Self {
         self.record(|span| {
@@ -153,18 +153,18 @@ impl Span {
         })
     }
 
-    /// Changes its name.
+    /// Renames the span.
     pub fn rename(&self, name: impl Display) -> &Self {
         self.record(|span| span.update_name(name.to_string()))
     }
 
-    /// Marks it as failed. Takes a code and no message, which may quote a document.
+    /// Marks the span as failed. Takes a code rather than a message, which might quote a document.
     pub fn fail(&self, code: &'static str) -> &Self {
         self.text("error.type", code)
             .record(|span| span.set_status(Status::error(code)))
     }
 
-    /// The id of its trace, for log lines.
+    /// The trace id, for log lines.
     pub fn trace_id(&self) -> Option<String> {
         Some(
             self.0
@@ -196,7 +196,7 @@ fn is_sampled(context: &Context) -> bool {
     context.has_active_span() && context.span().span_context().is_sampled()
 }
 
-/// The latest sampled spans that later work is to link to, each under its position in the log.
+/// Recent sampled spans for later work to link to, by log position.
 #[derive(Debug, Default)]
 pub struct Links(Mutex<VecDeque<(u64, SpanContext)>>);
 
@@ -210,7 +210,7 @@ impl Links {
         });
     }
 
-    /// Links to the spans at some positions.
+    /// Returns links to the spans whose positions match `is_covered`.
     pub fn select(&self, is_covered: impl Fn(u64) -> bool) -> Vec<Link> {
         let links = self.0.lock();
         links

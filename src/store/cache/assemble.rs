@@ -1,4 +1,4 @@
-//! From byte ranges to blocks and back. Pure.
+//! Maps byte ranges to blocks and back. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -9,10 +9,10 @@ use super::CachedFile;
 use crate::error::{Error, ErrorKind, Result};
 use crate::types::limits::{CACHE_READ_BYTES_MAX, FILE_BLOCK_BYTES};
 
-/// The blocks that ranges of a file touch, ascending, each once.
+/// Returns the set of blocks that the ranges overlap.
 ///
-/// Errors: `Corrupted` where the file's checksums do not fit its length or a range ends past it (both come
-/// from what is stored), `TooLarge` for more than one read may ask.
+/// Errors: `Corrupted` if the checksum count does not match the file length or a range is out of bounds (both come from
+/// stored data), `TooLarge` above the per-read limit.
 pub(super) fn wanted_blocks(file: &CachedFile, ranges: &[Range<u64>]) -> Result<BTreeSet<u32>> {
     let n_blocks = file.bytes.div_ceil(FILE_BLOCK_BYTES);
     if n_blocks != file.sums.len() as u64 || n_blocks > u64::from(u32::MAX) {
@@ -35,7 +35,7 @@ pub(super) fn wanted_blocks(file: &CachedFile, ranges: &[Range<u64>]) -> Result<
     Ok(wanted)
 }
 
-/// Errors: `Corrupted` where a range ends past its file.
+/// Errors: `Corrupted` if the range is out of bounds.
 pub(super) fn check_range(file: &CachedFile, range: &Range<u64>) -> Result<()> {
     if range.start <= range.end && range.end <= file.bytes {
         return Ok(());
@@ -47,7 +47,7 @@ pub(super) fn check_range(file: &CachedFile, range: &Range<u64>) -> Result<()> {
 }
 
 fn check_size(file: &CachedFile, n_bytes: u64) -> Result<()> {
-    // A read that begins and ends inside of blocks touches up to two more.
+    // An unaligned read touches up to two extra blocks.
     if n_bytes <= CACHE_READ_BYTES_MAX {
         return Ok(());
     }
@@ -61,7 +61,7 @@ fn check_size(file: &CachedFile, n_bytes: u64) -> Result<()> {
     ))
 }
 
-/// The numbers of the blocks a range touches; the caller has checked it against the file.
+/// Returns the block numbers that a bounds-checked range overlaps.
 pub(super) fn blocks_of(range: &Range<u64>) -> Range<u32> {
     if range.is_empty() {
         return 0..0;
@@ -71,9 +71,9 @@ pub(super) fn blocks_of(range: &Range<u64>) -> Range<u32> {
     first as u32..last as u32 + 1
 }
 
-/// Cuts the ranges out of the blocks that [`wanted_blocks`] named.
+/// Extracts the ranges from the blocks listed by [`wanted_blocks`].
 ///
-/// What is small beside its block is copied, so that a page does not keep a whole block alive.
+/// Small ranges are copied, so that a page does not keep a whole block alive.
 pub(super) fn cut(
     file: &CachedFile,
     ranges: &[Range<u64>],

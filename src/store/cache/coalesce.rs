@@ -1,31 +1,31 @@
-//! Which ranges travel together. Pure: a function of the ranges and the two bounds.
+//! Coalesces nearby ranges into requests. Pure.
 
 use std::ops::Range;
 
 use crate::types::limits;
 
-/// The bounds of one request, bytes.
+/// Size limits of a request, bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RequestLimits {
-    /// Most unwanted bytes between two wanted ranges of one request.
+    /// Maximum gap between two ranges of a request.
     pub gap_bytes: u64,
-    /// Longest request; one wanted range may be longer.
+    /// Maximum request size; a single range may exceed it.
     pub request_bytes: u64,
 }
 
 impl RequestLimits {
-    /// The bounds that the cache uses.
+    /// The limits used by the cache.
     pub const CACHE: Self = Self {
         gap_bytes: limits::CACHE_GAP_BYTES_MAX,
         request_bytes: limits::CACHE_GET_BYTES_MAX,
     };
 }
 
-/// Divides wanted ranges (ascending, none into another) among the fewest requests within the bounds: those that each
-/// request is for, which begins and ends with them.
+/// Groups ascending, disjoint ranges into the fewest requests within the limits. Returns each request as a run of
+/// indexes into `wanted`.
 ///
-/// A request costs a round trip and money; a gap costs its bytes. At 128 KiB the bytes of a gap take
-/// about as long as a tenth of a round trip to an object store.
+/// A request costs a round trip and a fee; a gap only costs bandwidth. Transferring 128 KiB takes about a tenth of an
+/// object store round trip.
 pub fn coalesce(wanted: &[Range<u64>], limits: RequestLimits) -> Vec<Range<usize>> {
     let mut requests: Vec<Range<usize>> = Vec::new();
     let mut covered = 0..0;
@@ -121,7 +121,7 @@ mod tests {
             }
             for pair in requests.windows(2) {
                 let (first, next) = (span(&pair[0]), &wanted[pair[1].start]);
-                // No split without need: the next wanted range is beyond the gap or the cap.
+                // Every split is necessary: the next range exceeds the gap or size limit.
                 prop_assert!(
                     next.start - first.end > gap_bytes || next.end - first.start > request_bytes
                 );

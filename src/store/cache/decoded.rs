@@ -1,5 +1,4 @@
-//! What was made of files and is kept beside their blocks: footers, and what filters select. Bounded in bytes; what was used
-//! least recently goes first.
+//! A size-bounded LRU cache of values derived from files, such as footers and filter results.
 
 use std::any::{Any, TypeId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,10 +9,10 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
-/// Decoded values by the path of the object they were read from: no path is written with two contents.
+/// Decoded values, keyed by object path. A path's content never changes.
 pub(super) struct Decoded {
     capacity_bytes: u64,
-    /// Logical time: even at each use of the table, and odd for uses by a shortcut in between.
+    /// Logical clock: table accesses get even times, shortcut hits the odd times in between.
     clock: AtomicU64,
     table: Mutex<Table>,
 }
@@ -27,8 +26,8 @@ pub(super) enum Priority {
     Normal,
 }
 
-/// Weak references to the cached values of one owner, by type and number. A hit needs neither a key nor the lock of the table,
-/// and eviction ends it.
+/// Weak references to one owner's cached values, by type and number. A hit needs neither a key nor the table lock.
+/// Eviction invalidates the reference.
 #[derive(Debug, Default)]
 pub struct Shortcuts(Mutex<Vec<Shortcut>>);
 
@@ -41,9 +40,9 @@ struct Shortcut {
 #[derive(Default)]
 struct Table {
     used_bytes: u64,
-    /// Each entry, and the time under which `order` lists it.
+    /// Entries, with their timestamps in `order`.
     values: BTreeMap<Arc<str>, (Arc<Entry>, u64)>,
-    /// The order of eviction. A hit leaves it alone: an entry that was used since is listed anew when its turn comes.
+    /// Eviction order, updated lazily: an entry hit since it was queued is requeued when it reaches the front.
     order: BTreeSet<(Priority, u64, Arc<str>)>,
 }
 
@@ -78,7 +77,7 @@ impl Decoded {
         self.table.lock().values.get(path)?.0.hit(self.tick())
     }
 
-    /// Finds a value by its shortcut, or else by its path, and then leaves a shortcut.
+    /// Looks up a value by shortcut, falling back to its path and recording a shortcut.
     pub(super) fn get_by<T: Any + Send + Sync>(
         &self,
         (shortcuts, number): (&Shortcuts, u32),
@@ -99,13 +98,13 @@ impl Decoded {
         entry.hit(self.tick())
     }
 
-    /// Keeps a value that takes `bytes`. The newest one stays even where it alone is above the bound: it
-    /// would be read again for each use otherwise.
+    /// Inserts a value of size `bytes`. The newest value stays even if it exceeds the capacity; otherwise every use
+    /// would reread it.
     pub(super) fn insert<T: Any + Send + Sync>(&self, path: &Arc<str>, value: Arc<T>, bytes: u64) {
         self.insert_with(Priority::Normal, path, value, bytes);
     }
 
-    /// Keeps a value as `insert` does; one of low priority only where that evicts nothing.
+    /// Like `insert`, but admits a low-priority value only if that evicts nothing.
     pub(super) fn insert_with<T: Any + Send + Sync>(
         &self,
         priority: Priority,
@@ -139,7 +138,7 @@ impl Decoded {
         );
     }
 
-    /// Lets go of values whose paths begin with `path`, but for those that are `kept`.
+    /// Evicts values under the prefix `path`, except those matching `kept`.
     pub(super) fn remove_below(&self, path: &str, kept: impl Fn(&str) -> bool) {
         let mut table = self.table.lock();
         let table = &mut *table;

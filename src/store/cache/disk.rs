@@ -1,7 +1,6 @@
-//! Parts of files on a local disk: what memory lets go is found there, also after a restart.
+//! The disk tier: file parts that survive eviction from memory and restarts.
 //!
-//! A disk only saves requests. Whatever goes wrong with it, be it full, slow, damaged or gone, is a part
-//! that is not there.
+//! The tier only saves requests. A full, slow, corrupt or missing disk is treated as a cache miss.
 
 use std::fmt;
 use std::sync::Arc;
@@ -16,35 +15,35 @@ use crate::runtime::clock::within_ms;
 use crate::store::count;
 use crate::telemetry::metrics::{CacheMetrics, DiskRead};
 
-/// Longest wait for a part, milliseconds: the store would have answered meanwhile.
+/// Read timeout, milliseconds: the store would have responded by then.
 const WAIT_MS: u64 = 100;
 
-/// Reads that are left out after one that was late; twice as many after each further one, up to the most.
+/// Reads skipped after a timeout. Doubles with each consecutive timeout, up to the maximum.
 const REST_READS: u32 = 64;
 const REST_READS_MAX: u32 = 16_384;
 
-/// A part as a disk keeps it.
+/// A part as stored on disk.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoredPart {
-    /// Its content.
+    /// The content.
     pub bytes: Bytes,
-    /// crc32c of the key and the content: that it is whole, and what was asked for.
+    /// crc32c of the key and content; detects corruption and misdirected reads.
     pub sum: u32,
 }
 
-/// A place for parts, which may lose, damage and mistake them.
+/// Unreliable storage for parts: may lose, corrupt or mix them up.
 #[async_trait]
 pub trait Disk: fmt::Debug + Send + Sync {
-    /// Bytes there is room for.
+    /// Capacity, bytes.
     fn capacity_bytes(&self) -> u64;
 
-    /// Whether a part may be there; asks nothing of the disk.
+    /// Whether a part may be present. Does no I/O.
     fn may_have(&self, key: &PartKey) -> bool;
 
-    /// Gives a part as far as it can be read. Cancel safe.
+    /// Returns a part, unverified, if it is readable. Cancel safe.
     async fn get(&self, key: &PartKey) -> Option<StoredPart>;
 
-    /// Has a part written when the disk comes to it, or not at all; never waits.
+    /// Queues a best-effort write. Never blocks.
     fn put(&self, key: PartKey, part: StoredPart);
 }
 
@@ -60,10 +59,10 @@ fn sum(key: &PartKey, bytes: &[u8]) -> u32 {
 }
 
 impl PartKey {
-    /// Bytes of a key in its written form.
+    /// Size of an encoded key, bytes.
     pub const BYTES: usize = 25;
 
-    /// The written form: hash, kind, number or first byte, little-endian.
+    /// Encodes the key: hash, kind, then block number or offset, little-endian.
     pub fn to_bytes(self) -> [u8; Self::BYTES] {
         let (kind, at) = match self.part {
             Part::Block(number) => (0, u64::from(number)),
@@ -77,7 +76,7 @@ impl PartKey {
         bytes
     }
 
-    /// Reads the written form; `None` where it is none.
+    /// Decodes a key; `None` if it is invalid.
     pub fn from_bytes(bytes: &[u8; Self::BYTES]) -> Option<Self> {
         let (hash, rest) = bytes.split_first_chunk::<16>()?;
         let (kind, at) = rest.split_first()?;
@@ -92,13 +91,13 @@ impl PartKey {
         Some(Self { hash, part })
     }
 
-    /// Whether it is what a decoded value was made of: few bytes that every query needs.
+    /// Whether the part is the source of a decoded value: small, and needed by every query.
     pub fn is_source(&self) -> bool {
         matches!(self.part, Part::Source(_))
     }
 }
 
-/// The disk of a cache, if it has one: what it gives is proved and in time.
+/// The optional disk tier. Adds checksum verification and a timeout to reads.
 #[derive(Debug)]
 pub(super) struct DiskTier {
     disk: Option<Arc<dyn Disk>>,
@@ -106,12 +105,12 @@ pub(super) struct DiskTier {
     metrics: CacheMetrics,
 }
 
-/// How long a disk that was late is left alone, in reads: no clock is needed for it.
+/// Backoff after a disk timeout, counted in reads so that it needs no clock.
 #[derive(Debug, Default, Clone, Copy)]
 struct Rest {
-    /// Reads still to be left out.
+    /// Reads still to skip.
     left: u32,
-    /// Those of the last time.
+    /// Length of the previous backoff.
     last: u32,
 }
 
@@ -124,12 +123,12 @@ impl DiskTier {
         }
     }
 
-    /// Bytes there is room for; `None` without a disk.
+    /// Capacity, bytes; `None` without a disk.
     pub(super) fn capacity_bytes(&self) -> Option<u64> {
         self.disk.as_ref().map(|disk| disk.capacity_bytes())
     }
 
-    /// Reads some parts at once, in the order of their keys. Cancel safe.
+    /// Reads parts concurrently and returns them in the order of `keys`. Cancel safe.
     pub(super) async fn get_all(&self, keys: &[PartKey]) -> Vec<Option<Bytes>> {
         match &self.disk {
             None => vec![None; keys.len()],
@@ -162,7 +161,7 @@ impl DiskTier {
         bytes
     }
 
-    /// Has a proved part written that the disk did not give: what it has under the key may be unreadable.
+    /// Queues a write of a verified part after a miss, even if the key is present: that entry may be unreadable.
     pub(super) fn put(&self, key: PartKey, bytes: &Bytes) {
         if let Some(disk) = &self.disk
             && self.rest.lock().left == 0
@@ -171,7 +170,7 @@ impl DiskTier {
         }
     }
 
-    /// Whether a read is left out.
+    /// Returns whether to skip this read, and counts down the backoff.
     fn rests(&self) -> bool {
         let mut rest = self.rest.lock();
         let rests = rest.left > 0;
@@ -181,7 +180,7 @@ impl DiskTier {
 
     fn was_late(&self) {
         let mut rest = self.rest.lock();
-        // Of those that were under way together, one counts.
+        // Concurrent timeouts count once.
         if rest.left == 0 {
             rest.last = (2 * rest.last).clamp(REST_READS, REST_READS_MAX);
             rest.left = rest.last;

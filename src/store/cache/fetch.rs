@@ -1,4 +1,4 @@
-//! One request for what travels together: bounded in memory, proved part by part, repeated once for what is wrong.
+//! Coalesced fetches: bounded in memory, verified per block, and retried once on a checksum mismatch.
 
 use std::ops::Range;
 
@@ -9,9 +9,9 @@ use super::{CachedFile, Inner};
 use crate::error::{Error, ErrorKind, Result};
 use crate::runtime::{FailPoint, Turn, failpoint};
 
-/// Fetches blocks, ascending, by one request; each is proved, and an allocation of its own.
+/// Fetches ascending blocks in one request. Each is verified and copied into its own allocation.
 ///
-/// Errors: as `BlockCache::read` says. Cancel safe: turn and memory are given back.
+/// Errors: as `BlockCache::read`. Cancel safe: the permit and memory are released.
 pub(super) async fn blocks(
     inner: &Inner,
     file: &CachedFile,
@@ -23,7 +23,7 @@ pub(super) async fn blocks(
     let run = *first..last + 1;
     let range = file.range_of(&run);
     let _turn = turn(inner, file).await?;
-    // The body, and beside it the blocks that are copied out of it.
+    // The body, plus the blocks copied from it.
     let _memory = inner
         .in_flight
         .reserve(2 * (range.end - range.start))
@@ -57,7 +57,7 @@ pub(super) async fn blocks(
     Ok(proved)
 }
 
-/// Fetches ranges, ascending, by one request: what came, not proved yet, slices of one allocation.
+/// Fetches ascending ranges in one request. Returns unverified slices of one allocation.
 ///
 /// Errors and cancel safety: as [`blocks`].
 pub(super) async fn ranges(
@@ -78,7 +78,7 @@ pub(super) async fn ranges(
     Ok(wanted.iter().map(part).collect())
 }
 
-/// A turn to ask the store, shared out fairly between namespaces: the first two names of a path are one's.
+/// Acquires a request permit, shared fairly between namespaces. The first two path components identify the namespace.
 async fn turn(inner: &Inner, file: &CachedFile) -> Result<Turn> {
     let end = file.path.match_indices('/').nth(1).map(|(at, _)| at);
     let namespace = &file.path[..end.unwrap_or_default()];
@@ -92,7 +92,7 @@ async fn turn(inner: &Inner, file: &CachedFile) -> Result<Turn> {
     })
 }
 
-/// A block that is not what its checksum says.
+/// A block that failed verification.
 struct Wrong {
     number: u32,
     found: Found,
@@ -103,7 +103,7 @@ enum Found {
     Bytes(usize),
 }
 
-/// Reads a run of blocks; puts the wanted ones that are right into `proved` and returns the others.
+/// Reads a run of blocks. Appends the wanted blocks that verify to `proved` and returns those that do not.
 async fn get(
     inner: &Inner,
     file: &CachedFile,
@@ -123,7 +123,7 @@ async fn get(
     Ok(wrong)
 }
 
-/// Asks the store for a range.
+/// Reads a range from the store.
 async fn body(inner: &Inner, file: &CachedFile, range: Range<u64>) -> Result<Bytes> {
     let fetching = failpoint::reach(FailPoint::M1);
     let mut spoilt = fetching.before().await.is_some();
@@ -137,7 +137,7 @@ async fn body(inner: &Inner, file: &CachedFile, range: Range<u64>) -> Result<Byt
     Ok(body)
 }
 
-/// What a fault on the way, or in memory, leaves of bytes: one bit is another.
+/// Flips one bit, simulating corruption in transit or in memory.
 fn flipped(body: &Bytes) -> Bytes {
     let mut bytes = body.to_vec();
     if let Some(first) = bytes.first_mut() {
@@ -146,7 +146,7 @@ fn flipped(body: &Bytes) -> Bytes {
     bytes.into()
 }
 
-/// The bytes of a block in a body that begins at `body_start`, if they match its checksum.
+/// Verifies a block within a body starting at `body_start`, and returns its bytes.
 fn prove<'a>(
     file: &CachedFile,
     number: u32,
@@ -167,7 +167,7 @@ fn prove<'a>(
     }
 }
 
-/// The blocks that lie whole and right in bytes that begin at `start`, each an allocation of its own.
+/// Returns copies of the complete, valid blocks in `bytes`, which begin at offset `start`.
 pub(super) fn blocks_in(
     file: &CachedFile,
     start: u64,

@@ -1,8 +1,7 @@
-//! One fetch for all who want a block at the same time.
+//! Single-flight deduplication of concurrent block fetches.
 //!
-//! A flight is a future that its readers share: whichever of them is polled drives it, so it goes on when
-//! the reader that began it is dropped, and ends with the last one. While it is under way its blocks are
-//! in the table; they are in memory before they leave it.
+//! A flight is a shared future driven by any of its readers, so it outlives the reader that started it and is cancelled
+//! with the last one. Its blocks stay in the table until they have been inserted into memory.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -21,17 +20,16 @@ use super::{Admission, CachedFile, Inner, PartKey, fetch};
 use crate::error::Error;
 use crate::store::count::RequestCounter;
 
-/// The wanted blocks of one request, proved; or why there are none.
+/// The verified blocks of a flight, or its error.
 pub(super) type Landed = Result<Arc<[(u32, Bytes)]>, Arc<Error>>;
 
-/// A flight that somebody waits for.
+/// A reader's handle to a flight.
 pub(super) type Wait = Shared<BoxFuture<'static, Landed>>;
 
-/// A block and the object it is read from: a file that is missing under one name may be there under
-/// another.
+/// A block and its object path: the same content may be missing under one path and present under another.
 type FlightKey = (PartKey, Arc<str>);
 
-/// The flights under way, by block.
+/// Active flights, by block.
 #[derive(Debug, Default)]
 pub(super) struct Flights(Mutex<Table>);
 
@@ -63,7 +61,7 @@ impl fmt::Debug for Flight {
     }
 }
 
-/// Takes the blocks of a flight out of the table when it ends, also when it is dropped before.
+/// Removes a flight's blocks from the table on completion or cancellation.
 struct Landing {
     inner: Arc<Inner>,
     id: u64,
@@ -74,7 +72,7 @@ impl Drop for Landing {
     fn drop(&mut self) {
         let mut table = self.inner.flights.0.lock();
         for key in self.keys.drain(..) {
-            // Another flight may have begun after the last reader of this one went away.
+            // Another flight may have started since this one's last reader was dropped.
             if let Entry::Occupied(entry) = table.by_block.entry(key)
                 && entry.get().id == self.id
             {
@@ -84,11 +82,9 @@ impl Drop for Landing {
     }
 }
 
-/// Returns the flights to wait for `absent` blocks (ascending) of a file: those under way, and new ones
-/// for the rest. Blocks that came into memory meanwhile are put into `found`.
+/// Joins or starts the flights for a file's `absent` blocks (ascending). Blocks cached in the meantime are added to `found`.
 ///
-/// The table's lock is held throughout, and nothing shared is dropped under it: the last reader's drop
-/// takes the same lock.
+/// Holds the table lock throughout and must not drop a shared future under it: dropping the last reader takes the same lock.
 pub(super) fn join_or_start(
     inner: &Arc<Inner>,
     file: &CachedFile,
@@ -127,7 +123,7 @@ pub(super) fn join_or_start(
     waits
 }
 
-/// Which blocks, ascending, travel together.
+/// Groups ascending blocks into requests.
 fn coalesced(file: &CachedFile, blocks: &[u32]) -> Vec<Range<usize>> {
     let ranges = blocks
         .iter()
@@ -135,7 +131,7 @@ fn coalesced(file: &CachedFile, blocks: &[u32]) -> Vec<Range<usize>> {
     coalesce(&ranges.collect::<Vec<_>>(), RequestLimits::CACHE)
 }
 
-/// Joins a flight once; false where its last reader has just gone away.
+/// Joins a flight at most once; `false` if its last reader was just dropped.
 fn join(joined: &mut BTreeMap<u64, Wait>, flight: &Flight) -> bool {
     match joined.entry(flight.id) {
         Entry::Occupied(_) => true,
@@ -170,7 +166,7 @@ fn start(
     };
     let wait = counted(fly(landing, file.clone(), blocks, Arc::clone(&keep))).shared();
     let Some(weak) = wait.downgrade() else {
-        // Only a future that has ended cannot be watched, and this one was never polled.
+        // Unreachable: only a completed future fails to downgrade, and this one was never polled.
         return wait;
     };
     for key in keys {
@@ -213,12 +209,12 @@ async fn fly(
             .used_bytes
             .set(inner.memory.used_bytes() as i64);
     }
-    // Only now does the landing take the blocks out of the table: nobody finds them in neither place.
+    // Deregister last, so that readers always find a block in either the table or memory.
     drop(landing);
     Ok(blocks.into())
 }
 
-/// Puts the blocks that the disk has into `found` and returns the others.
+/// Adds disk hits to `found` and returns the misses.
 async fn from_disk(
     inner: &Inner,
     file: &CachedFile,
@@ -237,7 +233,7 @@ async fn from_disk(
     absent
 }
 
-/// Whoever drives the flight, its requests are counted for the one who began it.
+/// Attributes a flight's requests to the reader that started it, whichever reader polls it.
 fn counted(flight: impl Future<Output = Landed> + Send + 'static) -> BoxFuture<'static, Landed> {
     match RequestCounter::current() {
         Some(counter) => async move { counter.scope(flight).await }.boxed(),

@@ -1,6 +1,6 @@
-//! A cache's disk: a folder of files that foyer fills and empties, one server's alone.
+//! The disk cache directory, managed by foyer and exclusive to one server.
 //!
-//! What it holds may be lost at any time, so its format is foyer's own and no promise: another one gets another name.
+//! The contents are disposable, so they use foyer's format with no compatibility guarantee.
 
 use std::fmt;
 use std::fs::{File, TryLockError};
@@ -20,46 +20,45 @@ use super::PartKey;
 use super::disk::{Disk, StoredPart};
 use crate::error::{Error, Result};
 
-/// The name of what is kept; that of another format is another.
+/// Subdirectory for the current format. A new format needs a new name.
 const FORMAT: &str = "v1";
 
-/// The share of a room that is not for the mass of parts: one of so many.
+/// The source and small-part partitions each get `1 / SHARE` of the capacity.
 const SHARE: u64 = 8;
 
-/// Bytes that foyer rounds each part up to.
+/// The size to which foyer aligns each part, bytes.
 const PAGE_BYTES: usize = 4 << 10;
 
-/// What foyer lets go at once, bytes; no part is larger.
+/// Minimum and maximum size of foyer's eviction unit, bytes. No part is larger than a unit.
 const UNIT_BYTES: (u64, u64) = (8 << 20, 64 << 20);
 
-/// Units that a room is divided into, if these are neither too small nor too large.
+/// Target number of eviction units per partition.
 const UNITS: u64 = 32;
 
-/// Memory for parts on their way to the disk, bytes; what comes while it is full is left out.
+/// Write buffer size, bytes. Writes are dropped while it is full.
 const BUFFER_BYTES: usize = 16 << 20;
-/// The same for the room of parts below a page.
+/// Write buffer size for parts smaller than a page, bytes.
 const SMALL_BUFFER_BYTES: usize = 4 << 20;
 
 type Room = HybridCache<PartKey, StoredPart>;
 
-/// Parts in a folder on a local disk.
+/// A disk cache in a local directory.
 pub struct CacheFolder {
     path: PathBuf,
-    /// For what every query needs: nothing else pushes it out.
+    /// Parts that every query needs, isolated so that other parts cannot evict them.
     sources: Room,
-    /// For vectors of single rows and the like. Each part costs memory, about 50 bytes, so that many small ones may not take
-    /// the place of the others.
+    /// Small parts, such as single-row vectors. Each part costs about 50 bytes of memory, so these must not crowd out the rest.
     small: Room,
     others: Room,
     bytes: u64,
-    /// Locked as long as the folder is used.
+    /// Held while the directory is in use.
     _lock: File,
 }
 
 impl CacheFolder {
-    /// Opens a folder, which is made where there is none, for `bytes` on disk. What is there already is found again.
+    /// Opens or creates a cache directory with a capacity of `bytes`, recovering existing entries.
     ///
-    /// Errors: `Unavailable` where another server uses it, or where it cannot be written.
+    /// Errors: `Unavailable` if another server uses it or it is not writable.
     pub async fn open(path: &Path, bytes: u64) -> Result<Self> {
         let lock = lock(path)?;
         let share_bytes = bytes / SHARE;
@@ -78,10 +77,10 @@ impl CacheFolder {
         })
     }
 
-    /// Waits until all that was put so far is written, or cannot be.
+    /// Waits until all queued writes have completed or failed.
     pub async fn written(&self) {
         for room in [&self.sources, &self.small, &self.others] {
-            // foyer 0.22 panics here after its files could not grow on a full disk: no reason for a server to fail.
+            // foyer 0.22 panics here if its files could not grow on a full disk. That must not bring down the server.
             let written = AssertUnwindSafe(async { room.storage().wait().await });
             if written.catch_unwind().await.is_err() {
                 tracing::warn!(folder = %self.path.display(), "cache folder was not written to the end");
@@ -89,7 +88,7 @@ impl CacheFolder {
         }
     }
 
-    /// The room that a part may be in.
+    /// Returns the partition that may contain a part.
     fn holder(&self, key: &PartKey) -> Option<&Room> {
         let rooms = [&self.sources, &self.small, &self.others];
         let mut rooms = rooms.into_iter();
@@ -125,7 +124,7 @@ async fn open_room(folder: &Path, bytes: u64, buffer_bytes: usize) -> foyer::Res
         .with_block_size(size(unit_bytes))
         .with_buffer_pool_size(buffer_bytes)
         .with_submit_queue_size_threshold(buffer_bytes);
-    // Nothing is kept in the memory that a cache of foyer cannot be without: ours lies above it.
+    // foyer requires a memory tier. Keep it empty, since ours sits in front.
     HybridCache::builder()
         .with_name("elacsym")
         .with_policy(HybridCachePolicy::WriteOnInsertion)
@@ -152,7 +151,7 @@ impl Disk for CacheFolder {
         match self.holder(key)?.storage().load(key).await {
             Ok(Load::Entry { value, .. }) => Some(value),
             Ok(Load::Piece { piece, .. }) => Some(piece.value().clone()),
-            // foyer has logged what is wrong.
+            // foyer has logged the error.
             Ok(Load::Miss | Load::Throttled) | Err(_) => None,
         }
     }
@@ -204,7 +203,7 @@ impl Code for StoredPart {
             .map_err(foyer::Error::io_error)
     }
 
-    /// The reader ends with the part.
+    /// Expects `reader` to contain exactly one part.
     fn decode(reader: &mut impl Read) -> foyer::Result<Self> {
         let (mut sum, mut bytes) = ([0; 4], Vec::new());
         let read = reader.read_exact(&mut sum);

@@ -1,4 +1,4 @@
-//! The blocks that stay in memory, and which of them go first.
+//! The memory tier and its eviction policy.
 
 use std::fmt;
 
@@ -8,30 +8,27 @@ use parking_lot::Mutex;
 
 use super::PartKey;
 
-/// What keeping one block costs beside its bytes: its record, its place in the index, its allocation.
+/// Per-block overhead: the record, the index entry and the allocation.
 const ENTRY_OVERHEAD_BYTES: usize = 256;
 
-/// A part has a lock of its own: small enough that readers seldom meet, large enough for a fair choice of
-/// what goes.
+/// Minimum shard size. Each shard has its own lock: smaller shards reduce contention, larger ones evict more accurately.
 const SHARD_BYTES_MIN: usize = 64 << 20;
 
 const SHARDS_MAX: usize = 16;
 
-/// Verified blocks, bounded in bytes. What is seen once goes before what is seen twice (S3-FIFO), so that
-/// a scan does not empty it.
+/// A size-bounded cache of verified blocks. S3-FIFO evicts blocks read only once first, which makes it scan resistant.
 ///
-/// Only `get` and `insert` of the crate are used, and `resize`: they have a hash that is the same in every run, so what is
-/// kept depends on the calls alone.
+/// Uses only foyer's `get`, `insert` and `resize`, whose hash is deterministic, so the contents depend only on the calls.
 pub(super) struct MemoryTier {
     blocks: Cache<PartKey, Bytes>,
     capacity: usize,
     shard_bytes: usize,
-    /// Bytes of the capacity that are left to something else.
+    /// Capacity lent to other caches, bytes.
     left: Mutex<usize>,
 }
 
 impl MemoryTier {
-    /// `shared_bytes` of its capacity may be wanted for something else ([`Self::leave_room`]).
+    /// Creates a tier that may lend out `shared_bytes` of its capacity ([`Self::leave_room`]).
     pub(super) fn new(capacity_bytes: u64, shared_bytes: u64) -> Self {
         let capacity = usize::try_from(capacity_bytes).unwrap_or(usize::MAX);
         let n_shards = (capacity / SHARD_BYTES_MIN).clamp(1, SHARDS_MAX);
@@ -50,9 +47,9 @@ impl MemoryTier {
         }
     }
 
-    /// Leaves about so many bytes of the capacity to something else.
+    /// Sets the capacity lent to other caches to about `bytes`.
     pub(super) fn leave_room(&self, bytes: u64) {
-        // A change of size looks at all that is kept.
+        // Resizing visits every entry, so do it in coarse steps.
         const STEP_BYTES: usize = 256 << 10;
         let bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
         let bytes = bytes / STEP_BYTES * STEP_BYTES;
@@ -69,14 +66,14 @@ impl MemoryTier {
         self.blocks.get(key).map(|entry| entry.value().clone())
     }
 
-    /// Whether a block is there; asking changes nothing.
+    /// Whether a block is cached. Does not count as an access.
     pub(super) fn contains(&self, key: &PartKey) -> bool {
         self.blocks.contains(key)
     }
 
-    /// Keeps a block, which must be an allocation of its own: a slice would keep what it was cut from.
+    /// Inserts a block, which must own its allocation: a slice would keep its parent buffer alive.
     pub(super) fn insert(&self, key: PartKey, bytes: Bytes) {
-        // One that is larger than its part would push out everything and still be above the bound.
+        // A block larger than its shard would evict everything and still not fit.
         if weight(&bytes) <= self.shard_bytes {
             drop(self.blocks.insert(key, bytes));
         }
@@ -135,7 +132,7 @@ mod tests {
         assert_eq!(n_kept, 15, "as many as fit");
     }
 
-    /// The n-th of `count` is asked for 1/n as often as the first, which is how often words, pages and tenants are.
+    /// Block n is read 1/n as often as the first, like terms, pages and tenants.
     #[test]
     fn zipf_reads_of_three_times_the_capacity_hit_four_times_of_five() {
         let tier = MemoryTier::new(32 << 20, 0);
@@ -151,7 +148,7 @@ mod tests {
         let read = || {
             let share = random.next_u128() as f64 / u128::MAX as f64;
             let at = share * sums[sums.len() - 1];
-            // The blocks that are asked for most do not lie together.
+            // Scatter the hottest blocks.
             let block = (sums.partition_point(|sum| *sum < at) as u32 * 7_919) % count;
             let hit = tier.get(&key(block)).is_some();
             if !hit {

@@ -1,13 +1,11 @@
-//! Segment files in memory: verified blocks of 64 KiB, fetched once however many ask, and what was decoded
-//! from them.
+//! The segment file cache: verified 64 KiB blocks with single-flight fetches, and the values decoded from them.
 //!
-//! Owns: which blocks are kept, which requests are made for the others, the proof of each block against
-//! its file's checksums. Must not know: what a file holds, where its checksums stand, when it is deleted.
-//! Read [`BlockCache::read`] first, then `coalesce.rs`, `flight.rs` and `fetch.rs`; `share.rs` for what a
-//! scan may keep; `disk.rs` and `folder.rs` for what is found again on a disk.
+//! Owns: block admission and eviction, requests on a miss, checksum verification.
+//! Must not know: what a file contains, where its checksums are stored, when it is deleted.
+//! Read [`BlockCache::read`] first, then `coalesce.rs`, `flight.rs` and `fetch.rs`; `share.rs` for scan admission; `disk.rs`
+//! and `folder.rs` for the disk tier.
 //!
-//! Starts no task and no thread and reads no clock: a fetch is driven by the readers that wait for it, so
-//! the same calls in the same order make the same requests in the same order.
+//! Spawns no tasks or threads and reads no clock. Readers drive their own fetches, so the sequence of requests is deterministic.
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -51,55 +49,55 @@ pub use disk::{Disk, StoredPart};
 pub use folder::CacheFolder;
 pub use share::{Purpose, ScanShare};
 
-/// A file of a segment as the cache sees it: immutable, named by its content.
+/// An immutable, content-addressed segment file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CachedFile {
-    /// Its key in the bucket.
+    /// The object key.
     pub path: Arc<str>,
-    /// The bytes from 0 that `sums` covers; what lies behind them cannot be read here.
+    /// Length of the prefix covered by `sums`. Later bytes cannot be read through the cache.
     pub bytes: u64,
-    /// Name of its blocks here: [`BlockCache::name_of`] the xxh3-128 of the whole object.
+    /// The cache key: [`BlockCache::name_of`] applied to the object's xxh3-128.
     pub hash: u128,
     /// crc32c of each block of [`limits::FILE_BLOCK_BYTES`], the last one shorter.
     pub sums: Arc<[u32]>,
 }
 
-/// Whether blocks that had to be fetched stay in memory.
+/// Whether fetched blocks are cached.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Admission {
-    /// They stay, and push others out.
+    /// Caches the blocks, evicting others.
     Keep,
-    /// They do not, unless somebody else who waits for them wants them kept.
+    /// Bypasses the cache, unless another reader of the same flight requests admission.
     PassBy,
 }
 
-/// The bounds of a cache.
+/// Cache limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CacheLimits {
-    /// Memory for blocks and codes that stay, bytes, what it costs to keep them included.
+    /// Memory for cached blocks and codes, including overhead, bytes.
     pub capacity_bytes: u64,
-    /// Memory for decoded values that stay, bytes; or for one that is larger.
+    /// Memory for cached decoded values, bytes. A single value may exceed it.
     pub decoded_bytes: u64,
-    /// Memory for what filters were found to select, bytes; nothing of more than a quarter of it stays.
+    /// Memory for cached filter results, bytes. Results above a quarter of it are not cached.
     pub selected_bytes: u64,
-    /// Part of `capacity_bytes` that codes of vectors may take, half of it at most: blocks have the rest.
+    /// The part of `capacity_bytes` available to vector codes, at most half. Blocks use the rest.
     pub codes_bytes: u64,
-    /// What one scan may bring into the blocks that stay, bytes.
+    /// Maximum bytes that one scan may admit.
     pub scan_bytes: u64,
-    /// Memory for requests that are under way, bytes; at least two of the largest request.
+    /// Memory for in-flight requests, bytes; at least twice the largest request.
     pub in_flight_bytes: u64,
-    /// Requests under way at once, at least 1.
+    /// Maximum concurrent requests, at least 1.
     pub in_flight_gets: usize,
-    /// Memory for what is decoded from blocks, bytes.
+    /// Working memory for decoding blocks, bytes.
     pub work_bytes: u64,
-    /// Longest wait of a request for its turn and for memory, milliseconds each.
+    /// Maximum wait for a request permit, and again for memory, milliseconds.
     pub wait_ms: u64,
 }
 
 impl CacheLimits {
-    /// The bounds for `total_bytes` that stay: three sixteenths are for decoded values, one for what filters select, the
-    /// rest for blocks, and half of those for one scan. Codes of vectors may take half of what is for blocks. Requests
-    /// under way get a quarter on top, from 32 MiB to 256 MiB.
+    /// Divides `total_bytes`: 3/16 for decoded values, 1/16 for filter results, the rest for blocks. One scan may fill
+    /// half of the block memory, as may vector codes. In-flight requests get an extra quarter, clamped to between 32
+    /// and 256 MiB.
     pub fn of_total(total_bytes: u64) -> Self {
         let selected_bytes = total_bytes / 16;
         let decoded_bytes = 3 * selected_bytes;
@@ -117,7 +115,7 @@ impl CacheLimits {
         }
     }
 
-    /// The same with other memory for what is decoded from blocks.
+    /// Sets the working memory for decoding blocks.
     #[must_use]
     pub fn with_work(mut self, bytes: u64) -> Self {
         self.work_bytes = bytes;
@@ -125,11 +123,11 @@ impl CacheLimits {
     }
 }
 
-/// The blocks of all files of one bucket. Cloning shares them.
+/// The block cache of one bucket, shared by clones.
 #[derive(Clone)]
 pub struct BlockCache(Arc<Inner>);
 
-/// What a fetch needs of the cache.
+/// Cache state, shared with fetches.
 struct Inner {
     bucket: Arc<dyn Bucket>,
     memory: MemoryTier,
@@ -148,7 +146,7 @@ struct Inner {
     metrics: CacheMetrics,
 }
 
-/// A part of a file's content, wherever the file lies.
+/// The key of a file part, independent of the file's path.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PartKey {
     hash: u128,
@@ -157,16 +155,16 @@ pub struct PartKey {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 enum Part {
-    /// A block by its number.
+    /// A block, by number.
     Block(u32),
-    /// A range that is always asked for as it is, by its first byte.
+    /// A range that is always read as a unit, by offset.
     Piece(u64),
-    /// What a value was decoded from that is kept instead of it, by its first byte.
+    /// The source bytes of a cached decoded value, by offset.
     Source(u64),
 }
 
 impl BlockCache {
-    /// Makes a cache in front of a bucket, its memory empty; `disk` may have parts from before.
+    /// Creates a cache in front of a bucket. Memory starts empty; `disk` may already hold parts.
     pub fn new(
         bucket: Arc<dyn Bucket>,
         disk: Option<Arc<dyn Disk>>,
@@ -189,7 +187,7 @@ impl BlockCache {
             gets: FairTurns::new(TurnLimits {
                 total: limits.in_flight_gets.max(1),
                 per_key: limits.in_flight_gets.max(1),
-                // Each is of a read that was let in.
+                // Every waiter belongs to a read that was already admitted.
                 waiting: usize::MAX,
                 wait_ms: limits.wait_ms,
             }),
@@ -204,22 +202,19 @@ impl BlockCache {
         }))
     }
 
-    /// Reads byte ranges of a file, in the order asked; each is proved by the checksums of its blocks.
+    /// Reads byte ranges of a file, in the given order, verified against the block checksums.
     ///
-    /// Blocks in memory are used, blocks that somebody fetches right now are waited for, the others are
-    /// looked for on the disk and then fetched: neighbours in one request ([`coalesce`]). A block that does not match its checksum is
-    /// fetched once more.
+    /// Tries memory, then in-flight fetches, then the disk, then the store, where nearby blocks share a request
+    /// ([`coalesce`]). A block that fails its checksum is refetched once.
     ///
-    /// Requests are counted for the caller whose read began them (`store::count`). Several callers may
-    /// share a request, and then share its error.
+    /// Requests are attributed to the caller that started them (`store::count`). Callers that share a request share its error.
     ///
-    /// Errors: `Corrupted` where a block is wrong twice, or where `file` or a range makes no sense;
-    /// `Unavailable` with code `object_missing` where the object is gone (refresh the state and look
-    /// again), `store_unavailable` where the store fails, `unavailable` where no memory came free;
-    /// `TooLarge` for more than [`limits::CACHE_READ_BYTES_MAX`] at once.
+    /// Errors: `Corrupted` if a block fails verification twice, or `file` or a range is invalid; `Unavailable` with
+    /// code `object_missing` if the object is gone (refresh the state and retry), `store_unavailable` if the store
+    /// fails, `unavailable` if the wait for memory times out; `TooLarge` above [`limits::CACHE_READ_BYTES_MAX`].
     ///
-    /// Cancel safe: other readers of the same blocks go on with the requests that this one began. Poll it
-    /// to its end or drop it: one that is kept without being polled may hold the turn of a request.
+    /// Cancel safe: other readers of the same blocks take over its requests. Poll it to completion or drop it: a
+    /// suspended future may hold a request permit.
     pub async fn read(
         &self,
         file: &CachedFile,
@@ -230,7 +225,7 @@ impl BlockCache {
         assemble::cut(file, ranges, &found)
     }
 
-    /// Reads the blocks that byte ranges of a file touch, whole, by their numbers; nothing is copied.
+    /// Reads the whole blocks that the ranges overlap, keyed by block number, without copying.
     ///
     /// Errors and cancel safety: as [`BlockCache::read`].
     pub async fn read_blocks(
@@ -263,7 +258,7 @@ impl BlockCache {
         Ok(found)
     }
 
-    /// Takes bytes of a file that were read along with others: the blocks in them that are whole and right.
+    /// Caches the complete, valid blocks in bytes that were read elsewhere.
     pub fn take_blocks(&self, file: &CachedFile, start: u64, bytes: &Bytes) {
         for (number, block) in fetch::blocks_in(file, start, bytes) {
             let key = file.key(number);
@@ -274,9 +269,9 @@ impl BlockCache {
         }
     }
 
-    /// Bytes of the blocks that ranges of a file touch and that are not in memory.
+    /// Returns the size of the blocks that the ranges overlap and that are not in memory.
     ///
-    /// Errors: `Corrupted` and `TooLarge` as of [`BlockCache::read`].
+    /// Errors: `Corrupted` and `TooLarge`, as [`BlockCache::read`].
     pub fn absent_bytes(&self, file: &CachedFile, ranges: &[Range<u64>]) -> Result<u64> {
         let wanted = assemble::wanted_blocks(file, ranges)?.into_iter();
         let absent = wanted.filter(|block| !self.0.memory.contains(&file.key(*block)));
@@ -284,7 +279,7 @@ impl BlockCache {
         Ok(bytes.map(|range| range.end - range.start).sum())
     }
 
-    /// About how many bytes of a file are in memory: one block of `every` is looked at and stands for them.
+    /// Estimates how many bytes of a file are in memory by sampling one block in `every`.
     pub fn kept_bytes(&self, file: &ObjectRef, every: u32) -> u64 {
         let n_blocks = u32::try_from(file.bytes.div_ceil(limits::FILE_BLOCK_BYTES));
         let looked_at = (0..n_blocks.unwrap_or(u32::MAX)).step_by(every.max(1) as usize);
@@ -297,15 +292,15 @@ impl BlockCache {
         bytes.min(file.bytes)
     }
 
-    /// Reserves memory for about `bytes` that are decoded from blocks; whoever needs more than all has all of it.
+    /// Reserves `bytes` of working memory for decoding, clamped to the whole budget.
     ///
-    /// Errors: `Unavailable` with a time to wait if none came free in time. Cancel safe: nothing is reserved. Who holds
-    /// some must not wait for more, nor for anybody who may.
+    /// Errors: `Unavailable` with a retry delay on timeout. Cancel safe: nothing is reserved. To avoid deadlock, a
+    /// holder must not wait for another reservation, directly or through another task.
     pub async fn reserve_work(&self, bytes: u64) -> Result<Permit> {
         self.0.work.reserve_most(bytes).await
     }
 
-    /// Bytes that find a place: of the disk, or of memory where there is none.
+    /// Capacity of the disk tier, or of memory if there is no disk, bytes.
     pub fn room_bytes(&self) -> u64 {
         self.0
             .disk
@@ -313,19 +308,19 @@ impl BlockCache {
             .unwrap_or(self.0.memory.capacity_bytes())
     }
 
-    /// What one query's scan may bring in, bytes: the rest is for the blocks of others, whatever it reads.
+    /// Maximum bytes that one query's scan may admit, which protects other queries' blocks.
     pub fn scan_bytes(&self) -> u64 {
         self.0.scan_bytes
     }
 
-    /// Gives what was decoded from the object at `path` and kept.
+    /// Returns the cached value decoded from the object at `path`.
     pub fn decoded<T: Any + Send + Sync>(&self, path: &str) -> Option<Arc<T>> {
         let found = self.0.decoded.get(path)?;
         self.0.metrics.hit_footers.inc();
         Some(found)
     }
 
-    /// Finds a decoded value as [`Self::decoded`] does, by a numbered shortcut where there is one.
+    /// Like [`Self::decoded`], but tries a numbered shortcut first.
     pub fn decoded_by<T: Any + Send + Sync>(
         &self,
         shortcut: (&Shortcuts, u32),
@@ -336,7 +331,7 @@ impl BlockCache {
         Some(found)
     }
 
-    /// Keeps what was decoded from the object at `path`, which takes `bytes`, until others push it out.
+    /// Caches a value of size `bytes` decoded from the object at `path`.
     pub fn keep_decoded<T: Any + Send + Sync>(&self, path: &Arc<str>, value: Arc<T>, bytes: u64) {
         self.0.metrics.missed_footers.inc();
         self.0.decoded.insert(path, value, bytes);
@@ -344,14 +339,14 @@ impl BlockCache {
         self.0.metrics.footer_bytes.set(used_bytes as i64);
     }
 
-    /// Gives what was found for a filter over an object and kept; `key` names both.
+    /// Returns a cached filter result; `key` identifies the object and the filter.
     pub fn selected<T: Any + Send + Sync>(&self, key: &str) -> Option<Arc<T>> {
         let found = self.0.selected.get(key);
         self.0.metrics.observe_selection(found.is_some());
         found
     }
 
-    /// Keeps what was found for a filter, which takes `bytes`, until others push it out; not if it is large.
+    /// Caches a filter result of size `bytes`, unless it is too large.
     pub fn keep_selected<T: Any + Send + Sync>(&self, key: &str, value: Arc<T>, bytes: u64) {
         if bytes <= self.0.selected_bytes_max {
             self.0.selected.insert(&key.into(), value, bytes);
@@ -360,7 +355,7 @@ impl BlockCache {
         }
     }
 
-    /// Gives codes of vectors that are kept whole; `key` begins with the path of their object.
+    /// Returns resident vector codes; `key` starts with their object's path.
     pub fn codes<T: Any + Send + Sync>(
         &self,
         shortcut: (&Shortcuts, u32),
@@ -369,42 +364,42 @@ impl BlockCache {
         self.0.codes.get_by(shortcut, key)
     }
 
-    /// Keeps codes of vectors, which take `bytes`, until others push them out.
+    /// Caches vector codes of size `bytes`.
     pub fn keep_codes<T: Any + Send + Sync>(&self, key: &Arc<str>, value: Arc<T>, bytes: u64) {
         self.0.codes.insert(key, value, bytes);
         self.0.make_room_for_codes();
     }
 
-    /// Keeps full vectors or a partial index in memory that codes leave free, until codes need it.
+    /// Caches full vectors or a partial index in spare code memory, until codes need it.
     pub fn keep_in_spare<T: Any + Send + Sync>(&self, key: &Arc<str>, value: Arc<T>, bytes: u64) {
         self.0.codes.insert_with(Priority::Low, key, value, bytes);
         self.0.make_room_for_codes();
     }
 
-    /// Bytes for [`Self::keep_in_spare`]: half of the memory for codes stays free for those of other namespaces.
+    /// Bytes available to [`Self::keep_in_spare`]. Half of the code memory stays free for other namespaces.
     pub fn spare_bytes(&self) -> u64 {
         (self.codes_room_bytes() / 2).saturating_sub(self.0.codes.used_bytes())
     }
 
-    /// Counts bytes of codes that a search found in memory.
+    /// Records a hit on `n_bytes` of resident codes.
     pub fn count_codes(&self, n_bytes: u64) {
         self.0.metrics.observe_resident();
         count::found_in_memory(n_bytes as usize);
     }
 
-    /// Bytes of codes of vectors that find a place.
+    /// Capacity for vector codes, bytes.
     pub fn codes_room_bytes(&self) -> u64 {
         self.0.codes.capacity_bytes()
     }
 
-    /// Bytes that blocks take in memory, what it costs to keep them included.
+    /// Memory used by blocks, including overhead, bytes.
     pub fn used_bytes(&self) -> u64 {
         self.0.memory.used_bytes()
     }
 }
 
 impl Inner {
-    /// Leaves blocks the memory that codes do not take.
+    /// Resizes the block tier to the memory not used by codes.
     fn make_room_for_codes(&self) {
         let used_bytes = self.codes.used_bytes();
         self.memory.leave_room(used_bytes);
@@ -429,12 +424,12 @@ impl CachedFile {
         }
     }
 
-    /// Where a block begins, or the file ends before it.
+    /// The offset of a block, clamped to the file length.
     fn start_of(&self, block: u32) -> u64 {
         (u64::from(block) * limits::FILE_BLOCK_BYTES).min(self.bytes)
     }
 
-    /// The bytes of a run of blocks, cut where the file ends.
+    /// The byte range of a run of blocks, clamped to the file length.
     fn range_of(&self, blocks: &Range<u32>) -> Range<u64> {
         self.start_of(blocks.start)..self.start_of(blocks.end)
     }

@@ -1,4 +1,4 @@
-//! Ranges that are always asked for as they are, each kept in one piece: a search finds it without joining blocks.
+//! Pieces: ranges that are always read as a unit, cached contiguously so that searches need not concatenate blocks.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -11,12 +11,11 @@ use super::{Admission, BlockCache, CachedFile, Part, PartKey, assemble, fetch};
 use crate::error::Result;
 use crate::store::count;
 
-/// Pieces that are cut out of blocks at once: they may be thousands, and each has its blocks read from the disk whole.
+/// Pieces extracted concurrently. There may be thousands, each reading whole blocks from disk.
 const CUT_AT_ONCE: usize = 32;
 
 impl BlockCache {
-    /// Reads byte ranges as [`BlockCache::read`] does, which is how they are fetched and proved; with
-    /// [`Admission::Keep`] it is the ranges that stay, not their blocks.
+    /// Fetches and verifies ranges like [`BlockCache::read`], but [`Admission::Keep`] caches the ranges instead of their blocks.
     ///
     /// Errors and cancel safety: as [`BlockCache::read`].
     pub async fn read_pieces(
@@ -41,13 +40,12 @@ impl BlockCache {
         Ok(found.into_iter().flatten().collect())
     }
 
-    /// Reads byte ranges, ascending, that have checksums of their own, and keeps them: of what lies around them nothing is
-    /// fetched but small gaps.
+    /// Reads and caches ascending ranges that have their own checksums. Fetches only the ranges and small gaps between them.
     ///
-    /// `sums` gives the crc32c of those that are not in memory, by their places in `ranges`; it is polled while these are
-    /// fetched. What does not match is read as [`BlockCache::read`] does, which tells whether it is damaged.
+    /// `sums` returns the crc32c of the uncached ranges, given their indexes in `ranges`, and runs concurrently with
+    /// the fetch. A mismatch falls back to [`BlockCache::read`], which detects corruption.
     ///
-    /// Errors: as [`BlockCache::read`], and of `sums`. Cancel safe.
+    /// Errors: those of [`BlockCache::read`] and `sums`. Cancel safe.
     pub async fn read_summed<F>(
         &self,
         file: &CachedFile,
@@ -87,7 +85,7 @@ impl BlockCache {
         Ok(found.into_iter().flatten().collect())
     }
 
-    /// The pieces that memory or the disk has, and the places of the others.
+    /// Returns the pieces cached in memory or on disk, and the indexes of the misses.
     async fn kept_pieces(
         &self,
         file: &CachedFile,
@@ -111,7 +109,7 @@ impl BlockCache {
         (found, absent)
     }
 
-    /// Cuts a piece out of blocks that memory or the disk has.
+    /// Extracts a piece from blocks cached in memory or on disk.
     async fn cut_kept(&self, file: &CachedFile, range: &Range<u64>) -> Option<Bytes> {
         assemble::check_range(file, range).ok()?;
         let mut blocks = BTreeMap::new();
@@ -131,7 +129,7 @@ impl BlockCache {
             .pop()
     }
 
-    /// Keeps a copy of a piece, which may be a slice of something larger.
+    /// Caches a copy of a piece, since it may be a slice of a larger buffer.
     fn keep_piece(&self, file: &CachedFile, range: &Range<u64>, piece: &[u8]) -> Bytes {
         let (key, copy) = (key(file, range), Bytes::copy_from_slice(piece));
         self.0.disk.put(key, &copy);
@@ -149,7 +147,7 @@ fn key(file: &CachedFile, range: &Range<u64>) -> PartKey {
     }
 }
 
-/// The places of what was not found.
+/// Returns the indexes of the misses.
 fn absent(found: &[Option<Bytes>]) -> Vec<usize> {
     let places = found.iter().zip(0..);
     places

@@ -1,21 +1,21 @@
-//! How much one scan may bring into the cache.
+//! Cache admission quotas for scans.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::Admission;
 
-/// Why blocks are read, which decides whether they stay.
+/// The access pattern of a read, which decides admission.
 #[derive(Debug, Clone)]
 pub enum Purpose {
-    /// Few blocks for few rows: they stay.
+    /// Point reads: always admitted.
     Rows,
-    /// Whole columns: they stay as far as the scan's share goes.
+    /// Column scans: admitted up to the scan's quota.
     Scan(ScanShare),
 }
 
 impl Purpose {
-    /// Whether the blocks of a read of `bytes` stay.
+    /// Decides admission for a read of `bytes`.
     pub fn admission(&self, bytes: u64) -> Admission {
         match self {
             Self::Rows => Admission::Keep,
@@ -24,11 +24,10 @@ impl Purpose {
     }
 }
 
-/// What the reads of one scan of one file may still keep, in the order they are made. Cloning shares it.
+/// The admission quota for one scan of one file, consumed in read order. Shared by clones.
 ///
-/// Blocks that are in memory already count too: the same scan again asks for the same first part and
-/// finds it, instead of pushing it out with the next one. One share for files that are scanned at the same
-/// time would keep other parts each time.
+/// Hits count too, so a repeated scan keeps hitting the same prefix instead of evicting it with later blocks. Quotas
+/// are per file because concurrent scans sharing one would admit different parts each time.
 #[derive(Debug, Clone)]
 pub struct ScanShare(Arc<Share>);
 
@@ -39,7 +38,7 @@ struct Share {
 }
 
 impl ScanShare {
-    /// Makes a share of `bytes`.
+    /// Creates a quota of `bytes`.
     pub fn new(bytes: u64) -> Self {
         Self(Arc::new(Share {
             bytes,
@@ -47,8 +46,7 @@ impl ScanShare {
         }))
     }
 
-    /// The part of `bytes` for one of several files, by its size; all of them have room if `bytes` are no
-    /// less than their sizes together.
+    /// Returns a file's share of `bytes`, proportional to its size. Every file fits if `bytes` covers their total size.
     pub fn for_file(bytes: u64, file_bytes: u64, all_files_bytes: u64) -> Self {
         let part = u128::from(bytes) * u128::from(file_bytes) / u128::from(all_files_bytes.max(1));
         Self::new(u64::try_from(part).unwrap_or(u64::MAX))

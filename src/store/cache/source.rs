@@ -1,4 +1,4 @@
-//! What decoded values are made of: memory keeps the value, the disk its bytes.
+//! Source bytes of decoded values: the value is cached in memory, its bytes on disk.
 
 use std::ops::Range;
 
@@ -8,7 +8,7 @@ use super::{Admission, BlockCache, CachedFile, Part, PartKey};
 use crate::error::{Error, Result};
 
 impl BlockCache {
-    /// Gives bytes that were kept by [`BlockCache::keep_source`] under the hash of their file and their first byte.
+    /// Returns bytes cached by [`BlockCache::keep_source`], by file hash and offset.
     ///
     /// Cancel safe.
     pub async fn source(&self, hash: u128, start: u64) -> Option<Bytes> {
@@ -16,12 +16,12 @@ impl BlockCache {
         read.into_iter().next().flatten()
     }
 
-    /// Has the disk keep bytes of a file, which must be proved.
+    /// Caches bytes of a file on disk. The caller must have verified them.
     pub fn keep_source(&self, hash: u128, start: u64, bytes: &Bytes) {
         self.0.disk.put(key(hash, start), bytes);
     }
 
-    /// Reads a range of a file to decode it: from the disk, or as [`BlockCache::read`] does, and the disk keeps it.
+    /// Reads a range for decoding from disk. On a miss, uses [`BlockCache::read`] and caches the range on disk.
     ///
     /// Errors and cancel safety: as [`BlockCache::read`].
     pub async fn read_source(&self, file: &CachedFile, range: Range<u64>) -> Result<Bytes> {

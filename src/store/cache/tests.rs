@@ -184,7 +184,7 @@ async fn reader_dropped_while_it_leads_leaves_the_request_to_the_others() {
         setup.slice(BLOCK..BLOCK + 5)
     );
     assert_eq!(setup.gets(), 1);
-    // What the leader wanted came along.
+    // The leader's blocks were cached too.
     setup.read(0..1).await.expect("it is in memory");
     assert_eq!(setup.gets(), 1);
 }
@@ -271,7 +271,7 @@ async fn body_that_is_wrong_once_is_fetched_once_more() {
 #[tokio::test]
 async fn block_that_is_wrong_twice_is_corrupt_and_not_kept() {
     let setup = Setup::new().await;
-    // In the second body the block comes first: only it is asked again.
+    // Only the bad block is refetched, so it starts the second body.
     let flips = [
         (1, ReadFault::Flip(2 * BLOCK as usize)),
         (2, ReadFault::Flip(0)),
@@ -299,7 +299,7 @@ async fn block_that_is_wrong_twice_is_corrupt_and_not_kept() {
     assert_eq!(setup.counting.snapshot().read_bytes, 5 * BLOCK);
     assert_eq!(setup.metrics.cache.corrupt_blocks_total.get(), 1);
     assert_eq!(setup.cache.used_bytes(), 0);
-    // The damage was on the way; the object itself is well.
+    // The corruption was in transit; the object is intact.
     setup.read(0..4 * BLOCK).await.expect("it is well");
 }
 
@@ -355,7 +355,7 @@ async fn capacity_is_kept_whatever_is_read() {
     assert_eq!(shown as u64, setup.cache.used_bytes());
 }
 
-/// Reads the first 20 blocks in windows of two, as a scan does; gives the requests it took.
+/// Scans the first 20 blocks in windows of two; returns the request count.
 async fn scan(setup: &Setup) -> u64 {
     let (before, purpose) = (
         setup.gets(),
@@ -496,7 +496,7 @@ async fn request_without_a_turn_in_time_is_unavailable() {
     assert!(error.message().contains("within 1 ms"), "{error}");
 }
 
-/// Reads `ranges` one after the other over a failing store; what each gave, and the requests made.
+/// Reads `ranges` in pairs from a failing store; returns the results and the request count.
 async fn shaky_reads(seed: u64, ranges: &[(u64, u64)]) -> (Vec<Result<Bytes, &'static str>>, u64) {
     let rates = FaultRates {
         refuse: 100,
@@ -547,7 +547,7 @@ proptest! {
 #[tokio::test]
 async fn pieces_that_lie_in_more_blocks_than_one_read_may_touch_are_read() {
     const N_BLOCKS: u64 = limits::CACHE_READ_BYTES_MAX / BLOCK + 100;
-    // Nobody writes to it and little is read: it takes no memory.
+    // Never written and barely read, so it takes no physical memory.
     let content = Bytes::from(vec![0; (N_BLOCKS * BLOCK) as usize]);
     let file = CachedFile {
         path: "seg/a.parquet".into(),

@@ -1,16 +1,16 @@
-//! Detection of network file systems, from the mount table of Linux.
+//! Detects network file systems from the Linux mount table.
 //!
-//! Their clients cache that a name is missing, so a strong read can miss a slot that another machine has written.
+//! Their clients cache negative lookups, so a strong read can miss a slot written by another machine.
 
 use std::path::Path;
 
 const NETWORK: [&str; 8] = [
     "nfs", "nfs4", "cifs", "smb3", "ceph", "lustre", "afs", "fuse",
 ];
-/// FUSE file systems over a disk of the same machine: those of container engines.
+/// FUSE file systems of container engines, which are backed by a local disk.
 const LOCAL_FUSE: [&str; 2] = ["fuse.fuse-overlayfs", "fuse.grpcfuse"];
 
-/// The type of the network or FUSE file system that an existing directory lies on; `None` for other kinds, and outside of Linux.
+/// Returns the type of the network or FUSE file system holding an existing directory; `None` for other types and outside Linux.
 pub fn network_file_system(directory: &Path) -> Option<String> {
     let mounts = std::fs::read("/proc/self/mounts").ok()?;
     network_type(
@@ -26,7 +26,7 @@ fn network_type<'a>(mounts: &'a str, directory: &Path) -> Option<&'a str> {
         let (point, kind) = (fields.next()?.replace("\\040", " "), fields.next()?);
         directory.starts_with(&point).then_some((point.len(), kind))
     });
-    // Of equal mount points the last one counts, as it does for `max_by_key`.
+    // The last of equal mount points wins, which is also what `max_by_key` returns.
     let (_, kind) = above.max_by_key(|(depth, _)| *depth)?;
     let family = kind.split('.').next()?;
     (NETWORK.contains(&family) && !LOCAL_FUSE.contains(&kind)).then_some(kind)

@@ -1,4 +1,4 @@
-//! Removing what crashes left behind: unfinished files that nobody will finish.
+//! Removes temporary files left by crashes.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -6,29 +6,28 @@ use std::time::{Duration, SystemTime};
 
 use super::super::key;
 
-/// Age from which an unfinished file counts as left behind, by the file system's own clock: far longer than
-/// any write takes. A live writer that is slower all the same loses nothing: its `link` or `rename` then
-/// finds no file, and the operation is refused without having changed anything.
+/// Age at which a temporary file is stale, by the file system's clock: far longer than any write. A slower live writer
+/// is still safe: its `link` or `rename` finds no file and the operation fails without effect.
 pub(super) const STALE: Duration = Duration::from_secs(60 * 60);
-/// Directory entries looked at in one sweep.
+/// Maximum directory entries visited per sweep.
 pub(super) const ENTRIES_MAX: u64 = 10_000_000;
 
-/// What a sweep did.
+/// Statistics of a sweep.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Swept {
-    /// Unfinished files removed.
+    /// Temporary files removed.
     pub removed: u64,
-    /// Their bytes.
+    /// Bytes removed.
     pub bytes: u64,
-    /// Unfinished files too young to be touched.
+    /// Temporary files too recent to remove.
     pub young: u64,
     /// Files and directories that could not be read or removed.
     pub failed: u64,
-    /// Directory entries looked at.
+    /// Directory entries visited.
     pub entries: u64,
 }
 
-/// Directories still to visit, with how many levels may lie below each.
+/// A sweep in progress: the pending directories, each with its remaining depth.
 #[derive(Debug)]
 pub(super) struct Sweep {
     now: SystemTime,
@@ -46,7 +45,7 @@ impl Sweep {
         }
     }
 
-    /// Visits one directory; gives the result once there is no more.
+    /// Visits one directory; returns the statistics when done.
     pub(super) fn step(&mut self) -> Option<Swept> {
         let Some((dir, depth)) = self.todo.pop() else {
             return Some(self.swept);
@@ -64,7 +63,7 @@ impl Sweep {
                 self.swept.failed += 1;
                 continue;
             };
-            // Of the entry itself: links are not followed.
+            // Does not follow symlinks.
             let Ok(kind) = entry.file_type() else {
                 continue;
             };

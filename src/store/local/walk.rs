@@ -1,4 +1,4 @@
-//! Listing a directory tree in key order, visiting only what can match.
+//! Lists a directory tree in key order, pruning subtrees that cannot match.
 
 use std::fs;
 use std::io;
@@ -34,8 +34,8 @@ struct Walk<'a> {
 }
 
 impl Walk<'_> {
-    /// Visits a directory whose keys start with `base`; sorted names, a directory's with its `/`,
-    /// give keys in byte order, so that the walk may stop at the limit.
+    /// Visits a directory whose keys start with `base`. Sorting names, with `/` appended to directories, yields keys in
+    /// byte order, so the walk can stop at the limit.
     fn visit(&mut self, dir: &Path, base: &str, depth: usize) -> io::Result<()> {
         if depth == 0 {
             return Ok(());
@@ -44,7 +44,7 @@ impl Walk<'_> {
             if self.rows.len() >= self.limit {
                 return Ok(());
             }
-            // `dir` is the place of `base`, so what follows `base` is the name in it.
+            // `dir` corresponds to `base`, so the rest of the key is the entry name.
             let place = dir.join(key[base.len()..].trim_end_matches('/'));
             if key.ends_with('/') {
                 self.visit(&place, &key, depth - 1)?;
@@ -56,7 +56,7 @@ impl Walk<'_> {
                     size_bytes: metadata.len(),
                     last_modified: modified(&metadata),
                 }),
-                // Deleted while we walked.
+                // Deleted during the walk.
                 Err(error) if is_missing(&error) => {}
                 Err(error) => return Err(error),
             }
@@ -75,7 +75,7 @@ impl Walk<'_> {
         for entry in entries {
             let entry = entry?;
             let name = entry.file_name();
-            // A name that is no text is none of ours.
+            // A non-UTF-8 name cannot be a key.
             let Some(name) = name.to_str() else { continue };
             if name.starts_with(key::TEMP_PREFIX) {
                 continue;

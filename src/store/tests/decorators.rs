@@ -18,7 +18,7 @@ const IMPATIENT: RetryPolicy = RetryPolicy {
     backoff_ms_max: 0,
 };
 
-/// A counting bucket that fails as told, and the same with retries around it.
+/// Returns a counting bucket that fails at `rates`, and a retry layer around it.
 fn failing(rates: FaultRates, policy: RetryPolicy) -> (Arc<Counting>, Retrying) {
     let faulty = Arc::new(Faulty::new(memory(), rates, 7));
     let counting = Arc::new(Counting::new(faulty));
@@ -93,7 +93,7 @@ async fn retry_of_a_refusal_never_happens() {
 
 #[tokio::test]
 async fn retry_out_of_time_stops_before_the_tries_are_used_up() {
-    // The clock advances 5 ms a look: the second failure is seen at 10 ms.
+    // The clock advances 5 ms per read, so the second failure is seen at 10 ms.
     let hasty = RetryPolicy {
         tries_max: 100,
         total_ms_max: 9,

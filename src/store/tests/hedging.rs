@@ -25,7 +25,7 @@ impl Clock for Virtual {
     }
 }
 
-/// A bucket whose ranges take 10 ms each, but for one of so many, which takes a second.
+/// A bucket whose range reads take 10 ms, except one in `slow_every`, which takes a second.
 #[derive(Debug)]
 struct Uneven {
     inner: Arc<dyn Bucket>,
@@ -76,7 +76,7 @@ impl Bucket for Uneven {
     }
 }
 
-/// Reads ranges one after the other: how long each took, and how many requests all were.
+/// Reads ranges sequentially; returns their latencies and the total request count.
 async fn read(slow_every: u64, n_reads: u64, bytes: u64) -> (Vec<u64>, u64) {
     let inner = memory();
     create(&*inner, "k", "content").await;
@@ -100,7 +100,7 @@ async fn read(slow_every: u64, n_reads: u64, bytes: u64) -> (Vec<u64>, u64) {
 
 #[tokio::test(start_paused = true)]
 async fn read_that_takes_unusually_long_is_asked_for_again() {
-    // One in 60 is slow: fewer than there may be second requests.
+    // One in 60 is slow, which is within the hedge budget.
     let (times, n_requests) = read(60, 1_000, 7).await;
     let (learning, known) = times.split_at(128);
     assert!(learning.contains(&1_000));
@@ -116,7 +116,7 @@ async fn read_that_takes_unusually_long_is_asked_for_again() {
 
 #[tokio::test(start_paused = true)]
 async fn reads_of_a_store_that_is_often_slow_are_not_doubled() {
-    // One in 25 is slow, which is not usual yet, and more than second requests are earned.
+    // One in 25 is slow: too few to raise the 95th percentile, too many for the hedge budget.
     let (times, n_requests) = read(25, 2_000, 7).await;
     assert!(times.iter().filter(|time| **time == 1_000).count() > 20);
     let n_more = n_requests - 2_000;

@@ -55,20 +55,20 @@ async fn laws_on_each_decorator_hold() {
     }
 }
 
-/// Which law a bucket breaks on purpose.
+/// A deliberate conformance defect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Vice {
-    /// Looks first and writes later.
+    /// Checks and writes non-atomically.
     CheckThenWrite,
     /// Overwrites on create.
     CreateOverwrites,
-    /// Lists nothing new.
+    /// Omits the last key of a listing.
     ForgetsOneKey,
     /// Lists in reverse.
     ListsBackwards,
     /// Starts at the key itself.
     StartsAtKey,
-    /// Answers a range with the whole object.
+    /// Returns the whole object for a range.
     IgnoresRange,
     /// Fails on a missing key.
     DeleteFails,
@@ -188,9 +188,9 @@ async fn laws_under_network_faults_never_see_two_winners() {
     for seed in 0..20 {
         let bucket = Faulty::new(memory(), FaultRates::network(), seed);
         let verdict = conformance::check(&bucket, &Counted::default()).await;
-        // Faults may cost an answer, but not the race.
+        // Faults may lose a response, but never produce two winners.
         if let Err(violation) = verdict {
-            // No winner at all is legal here: a duplicated create tells its own winner Exists.
+            // No winner is legal here: a duplicated create returns `Exists` to the winner.
             let no_winner = violation.found.starts_with("\"0 of");
             let two_winners = violation.expected.contains("exactly one") && !no_winner;
             assert!(!two_winners, "seed {seed}: {violation}");

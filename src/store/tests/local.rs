@@ -157,7 +157,7 @@ async fn local_create_dropped_half_way_leaves_the_object_whole_or_absent() {
     }
 }
 
-/// Leaves an unfinished file of three bytes that was last written so long before now, by the file system.
+/// Leaves a three-byte temporary file that is `minutes` old by the file system's clock.
 fn leave(path: &Path, minutes: u64) {
     fs::create_dir_all(path.parent().expect("below the root")).expect("folders");
     fs::write(path, "abc").expect("written");
@@ -229,7 +229,7 @@ async fn local_create_whose_unfinished_file_is_swept_changes_nothing() {
     let temp = root(&dir).join("a/~tmp-x-0");
     leave(&temp, 61);
     bucket.sweep().await.expect("swept");
-    // What a writer that was asleep for an hour meets.
+    // Simulates a writer resuming after an hour's stall.
     let linked = fs::hard_link(&temp, root(&dir).join("a/late"));
     let error = linked.expect_err("its file is gone");
     assert_eq!(error.kind(), std::io::ErrorKind::NotFound);
@@ -263,7 +263,7 @@ async fn local_folders_whose_names_are_used_once_go_when_they_are_empty() {
     }
     assert!(!is_there("ns/n/seg/7") && !is_there("ns/n/wal/0"));
     assert!(is_there("ns/n/seg") && is_there("ns/n/floor") && is_there("dropped"));
-    // One that a stale writer knows is made again.
+    // A stale writer recreates the directory.
     create(&bucket, "ns/n/wal/0/0", "two").await;
     assert!(is_there("ns/n/wal/0"));
 }

@@ -1,4 +1,4 @@
-//! Tests of the store: the laws on every backend and decorator, and what each file promises.
+//! Store tests: conformance of every backend and decorator, and each module's guarantees.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,7 +18,7 @@ mod opening;
 mod providers;
 mod resolving;
 
-/// Counts up: fresh on every draw, the same in every run.
+/// A counter as an RNG: unique and deterministic.
 #[derive(Debug, Default)]
 struct Counted(AtomicU64);
 
@@ -28,7 +28,7 @@ impl Entropy for Counted {
     }
 }
 
-/// Advances by 5 ms each time somebody looks.
+/// A clock that advances 5 ms per read.
 #[derive(Debug, Default)]
 struct Ticking(AtomicU64);
 

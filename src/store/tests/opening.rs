@@ -73,12 +73,12 @@ fn http_date_is_parsed_and_nonsense_is_none() {
     assert_eq!(parse_date("yesterday"), None);
 }
 
-/// Whether a request is whole without a body.
+/// Whether a request is complete and has no body.
 fn is_bare(request: &[u8]) -> bool {
     !request.starts_with(b"PUT ") && request.ends_with(b"\r\n\r\n")
 }
 
-/// Answers each connection with the next text and closes it; an empty text closes without an answer.
+/// Sends each connection the next reply and closes it; an empty reply closes without responding.
 pub(super) fn serve(replies: Vec<&'static str>) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = listener.local_addr().expect("it is bound");
@@ -89,7 +89,7 @@ pub(super) fn serve(replies: Vec<&'static str>) -> String {
             };
             let mut request = Vec::new();
             let mut chunk = [0; 4_096];
-            // The test's body is the last thing sent, or the end of a head that announces none.
+            // Read up to the test's body, or to the end of the headers if there is none.
             while !request.ends_with(b"BODY") && !is_bare(&request) {
                 match stream.read(&mut chunk) {
                     Ok(n) if n > 0 => request.extend_from_slice(&chunk[..n]),
@@ -143,7 +143,7 @@ async fn create_over_http_tells_the_four_outcomes_apart() {
         ("HTTP/1.1 500 Internal Server Error\r\n", "unknown"),
         ("HTTP/1.1 503 Service Unavailable\r\n", "unknown"),
         ("HTTP/1.1 408 Request Timeout\r\n", "unknown"),
-        // The write happened, the answer makes no sense.
+        // The write happened, but the response is malformed.
         ("HTTP/1.1 200 OK\r\n", "unknown"),
         ("", "unknown"),
     ];
@@ -152,7 +152,7 @@ async fn create_over_http_tells_the_four_outcomes_apart() {
             "" => "",
             status => format!("{status}{head}").leak(),
         };
-        // A repeated request would meet this second answer.
+        // A retry would get this second response.
         let again = format!("HTTP/1.1 200 OK\r\nETag: \"x\"\r\n{head}").leak();
         let bucket = s3(serve(vec![reply, again])).await;
         let told = match bucket.create("k", text("BODY")).await {
@@ -200,7 +200,7 @@ async fn get_over_http_tells_the_date_of_a_missing_object_too() {
     for (head, expected) in [(dated, date), (plain, None)] {
         let missing: &str =
             format!("HTTP/1.1 404 Not Found\r\nx-ms-error-code: BlobNotFound\r\n{head}").leak();
-        // Of a repeated request the last reply counts.
+        // After a retry, the last response counts.
         let bucket = s3(serve(vec![missing, slow, missing])).await;
         for outcome in [bucket.get("k").await, bucket.get_range("k", 0..4).await] {
             match outcome.expect("it answers") {
@@ -211,7 +211,7 @@ async fn get_over_http_tells_the_date_of_a_missing_object_too() {
     }
 }
 
-/// A bucket without retries, whose server gives one error to five requests.
+/// A bucket without retries whose server returns the same error to five requests.
 async fn failing(status: u16, headers: &str, page: &str) -> Arc<dyn Bucket> {
     let reply = format!(
         "HTTP/1.1 {status} X\r\n{headers}Connection: close\r\nContent-Length: {}\r\n\r\n{page}",

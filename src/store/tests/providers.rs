@@ -1,4 +1,4 @@
-//! Settings against the variables of providers, and requests for credentials.
+//! Precedence of settings over provider variables, and credential requests.
 
 use async_trait::async_trait;
 use object_store::client::{HttpConnector, HttpRequestBody};
@@ -114,7 +114,7 @@ fn session_token_stays_with_its_own_key() {
     }
 }
 
-/// A source of credentials that asks a mock on loopback, with one header.
+/// A credential provider that queries a loopback mock with one header.
 #[derive(Debug)]
 struct Mock(CredentialConnector, &'static str);
 

@@ -1,22 +1,22 @@
-//! The cache of segment files.
+//! Segment cache metrics.
 
 use prometheus::{Gauge, IntCounter, IntGauge};
 
 use super::Registrar;
 use crate::error::Result;
 
-/// How a read from the disk of the cache ended.
+/// The outcome of a disk cache read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DiskRead {
-    /// The part was there and whole.
+    /// The part was present and intact.
     Found,
-    /// It was not there, or could not be read.
+    /// The part was missing or unreadable.
     Absent,
-    /// It was not what had been written.
+    /// The part failed its checksum.
     Damaged,
-    /// The disk took too long.
+    /// The read timed out.
     Late,
-    /// The disk was late before, and is left alone for a while.
+    /// The read was skipped during backoff after a timeout.
     LeftOut,
 }
 
@@ -41,7 +41,7 @@ impl DiskRead {
     }
 }
 
-/// The cache of segment files. Cloning shares the numbers.
+/// Segment cache metrics, shared by clones.
 #[derive(Debug, Clone)]
 pub struct CacheMetrics {
     memory: Tier,
@@ -51,25 +51,25 @@ pub struct CacheMetrics {
     joined_blocks: IntCounter,
     missed_blocks: IntCounter,
     disk_reads: [IntCounter; DiskRead::ALL.len()],
-    /// Uses of footers in memory.
+    /// Footer cache hits.
     pub hit_footers: IntCounter,
     /// Footers that were read and decoded.
     pub missed_footers: IntCounter,
     hit_selections: IntCounter,
     missed_selections: IntCounter,
-    /// Memory that what filters select takes.
+    /// Memory used by cached filter results.
     pub selection_bytes: IntGauge,
-    /// Bytes of codes of vectors that are kept whole.
+    /// Memory used by resident vector codes.
     pub code_bytes: IntGauge,
-    /// Bytes that came from the store, gaps and repetitions included.
+    /// Bytes fetched from the store, including gaps and refetches.
     pub fetched_bytes_total: IntCounter,
-    /// Blocks that did not match their checksum and were fetched once more.
+    /// Blocks refetched after a checksum mismatch.
     pub refetched_blocks_total: IntCounter,
-    /// Blocks that did not match it the second time either: data needs a human.
+    /// Blocks that failed their checksum twice; needs operator attention.
     pub corrupt_blocks_total: IntCounter,
-    /// Memory that blocks take.
+    /// Memory used by blocks.
     pub used_bytes: IntGauge,
-    /// Memory that decoded footers take.
+    /// Memory used by decoded footers.
     pub footer_bytes: IntGauge,
 }
 
@@ -161,7 +161,7 @@ impl CacheMetrics {
         })
     }
 
-    /// Records how a read from the disk ended.
+    /// Records the outcome of a disk read.
     pub fn observe_disk(&self, outcome: DiskRead) {
         match outcome {
             DiskRead::Found => self.disk.hits.inc(),
@@ -172,7 +172,7 @@ impl CacheMetrics {
         }
     }
 
-    /// Records whether the rows of a filter over a segment were in memory.
+    /// Records a filter cache hit or miss.
     pub fn observe_selection(&self, is_hit: bool) {
         match is_hit {
             true => self.hit_selections.inc(),
@@ -180,7 +180,7 @@ impl CacheMetrics {
         }
     }
 
-    /// Records how the blocks of one read were found.
+    /// Records the block hits, joined flights and misses of a read.
     pub fn observe_read(&self, n_hit: usize, n_joined: usize, n_missed: usize) {
         self.hit_blocks.inc_by(n_hit as u64);
         self.joined_blocks.inc_by(n_joined as u64);
@@ -189,7 +189,7 @@ impl CacheMetrics {
         self.memory.misses.inc_by((n_joined + n_missed) as u64);
     }
 
-    /// Records a search of codes that are in memory whole, which reads no blocks.
+    /// Records a search of resident codes, which reads no blocks.
     pub fn observe_resident(&self) {
         self.memory.hits.inc();
     }

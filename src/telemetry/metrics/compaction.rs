@@ -1,11 +1,11 @@
-//! Numbers of merges.
+//! Compaction metrics.
 
 use prometheus::{Histogram, IntCounter, IntCounterVec, IntGauge};
 
 use super::{Registrar, SECONDS_BUCKETS};
 use crate::error::Result;
 
-/// Segments of one namespace.
+/// Buckets for segments per namespace.
 const SEGMENT_BUCKETS: [f64; 10] = [1.0, 2.0, 4.0, 8.0, 12.0, 16.0, 24.0, 48.0, 96.0, 192.0];
 
 /// Merges of segments.
@@ -14,17 +14,17 @@ pub struct CompactionMetrics {
     attempts: IntCounterVec,
     /// Merges that were committed.
     pub merges_total: IntCounter,
-    /// Merges that failed or came to nothing; segments stay as they are.
+    /// Failed or discarded merges; their inputs are unchanged.
     pub failures_total: IntCounter,
-    /// Bytes of the documents of segments that were merged.
+    /// Document bytes read by merges.
     pub read_bytes_total: IntCounter,
-    /// Bytes of the files that merges made.
+    /// Bytes written by merges.
     pub written_bytes_total: IntCounter,
-    /// How long a merge took, failed ones left out.
+    /// Duration of successful merges.
     pub seconds: Histogram,
-    /// Logical bytes that wait to be merged, of open namespaces.
+    /// Logical bytes awaiting compaction in open namespaces.
     pub debt_bytes: IntGauge,
-    /// Segments of a namespace, each time that it was flushed or merged here.
+    /// Segments per namespace, sampled at each flush or merge on this node.
     pub segments: Histogram,
 }
 
@@ -67,7 +67,7 @@ impl CompactionMetrics {
         })
     }
 
-    /// Counts a merge that has ended.
+    /// Counts a finished merge.
     pub fn count(&self, trigger: &'static str, is_ok: bool) {
         self.attempts
             .with_label_values(&[trigger, if is_ok { "ok" } else { "failed" }])

@@ -1,22 +1,22 @@
-//! Numbers of collecting garbage.
+//! Garbage collection metrics.
 
 use prometheus::IntCounter;
 
 use super::Registrar;
 use crate::error::Result;
 
-/// Objects that nothing refers to any more.
+/// Garbage collection counters.
 #[derive(Debug, Clone)]
 pub struct GcMetrics {
-    /// Passes over one namespace each.
+    /// Passes, each over one namespace.
     pub passes_total: IntCounter,
-    /// Passes that failed; nothing that is needed was deleted.
+    /// Failed passes; no live data was deleted.
     pub failures_total: IntCounter,
     /// Objects deleted.
     pub deleted_objects_total: IntCounter,
-    /// Their bytes, as far as these were known.
+    /// Bytes deleted, where sizes were known.
     pub deleted_bytes_total: IntCounter,
-    /// Dropped namespaces that ended for ever.
+    /// Dropped namespaces that were permanently deleted.
     pub reaped_total: IntCounter,
 }
 

@@ -1,11 +1,11 @@
-//! What queries cost, and how good their answers are.
+//! Query cost and recall metrics.
 
 use prometheus::{Histogram, HistogramVec, IntCounter};
 
 use super::{Registrar, SECONDS_BUCKETS};
 use crate::error::Result;
 
-/// Shares of ten rows, and finer near all of them.
+/// Recall buckets, finer near 1.
 const RATIO_BUCKETS: [f64; 9] = [0.5, 0.7, 0.8, 0.9, 0.95, 0.97, 0.98, 0.99, 1.0];
 
 /// Queries.
@@ -14,13 +14,13 @@ pub struct QueryMetrics {
     seconds: HistogramVec,
     requests: IntCounter,
     request_seconds: Histogram,
-    /// Query requests that were refused as invalid.
+    /// Query requests rejected as invalid.
     pub validation_errors_total: IntCounter,
-    /// Rows that queries looked at.
+    /// Rows scanned by queries.
     pub scanned_rows_total: IntCounter,
-    /// States of the past that were read from the log.
+    /// Historical states rebuilt from the log.
     pub past_states_total: IntCounter,
-    /// Shares of the nearest rows that searches by codes found, of a few of them.
+    /// Sampled recall of approximate vector searches.
     pub recall_ratio: Histogram,
 }
 
@@ -61,13 +61,13 @@ impl QueryMetrics {
         })
     }
 
-    /// Records a request of one query or several.
+    /// Records a request containing one or more queries.
     pub fn observe_request(&self, seconds: f64) {
         self.requests.inc();
         self.request_seconds.observe(seconds);
     }
 
-    /// Records one query; `kind` is a word for its ranking, such as `vector`, `text` or `order`.
+    /// Records a query; `kind` names its ranking, such as `vector`, `text` or `order`.
     pub fn observe(&self, kind: &'static str, seconds: f64, n_rows_scanned: u64) {
         self.seconds.with_label_values(&[kind]).observe(seconds);
         self.scanned_rows_total.inc_by(n_rows_scanned);

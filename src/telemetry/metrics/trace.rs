@@ -1,16 +1,16 @@
-//! Metrics of the export of spans.
+//! Span export metrics.
 
 use prometheus::IntCounter;
 
 use super::Registrar;
 use crate::error::Result;
 
-/// Spans that were sent to the collector. Cloning shares the numbers.
+/// Span export counters, shared by clones.
 #[derive(Debug, Clone)]
 pub struct TraceMetrics {
-    /// Spans that the collector took.
+    /// Spans accepted by the collector.
     pub exported: IntCounter,
-    /// Spans that it refused or never got.
+    /// Spans rejected or not delivered.
     pub failed: IntCounter,
 }
 

@@ -1,4 +1,4 @@
-//! Metrics that are computed at each scrape from the open namespaces: their sizes together, and the busiest by name.
+//! Metrics computed from the open namespaces at each scrape: total sizes, and series for the busiest namespaces.
 
 use prometheus::{CounterVec, GaugeVec, Opts};
 
@@ -6,29 +6,29 @@ use super::Registrar;
 use crate::error::Result;
 use crate::types::NamespaceName;
 
-/// Namespaces that get series of their own.
+/// Number of namespaces that get their own series.
 const BUSIEST: usize = 20;
 
 /// The size of an open namespace, and its requests since this server opened it.
 #[derive(Debug, Clone)]
 pub struct Usage {
-    /// Its name.
+    /// The namespace name.
     pub name: NamespaceName,
-    /// Documents; until a flush, also those in segments that the log replaces or deletes.
+    /// Documents, including segment rows that unflushed writes replace or delete.
     pub rows: u64,
     /// Documents times vector attributes.
     pub vectors: u64,
     /// Live segments.
     pub segments: u64,
-    /// Bytes of the log from the block of the last flush on.
+    /// Log bytes, starting at the block of the last flush.
     pub wal_bytes: u64,
     /// Bytes of Parquet files.
     pub document_bytes: u64,
     /// Bytes of index files.
     pub index_bytes: u64,
-    /// Age of the oldest rows in no segment.
+    /// Age of the oldest unflushed rows.
     pub flush_lag_ms: u64,
-    /// Queries and writes; `None` where they are not recorded.
+    /// Queries and writes; `None` if not recorded.
     pub requests: Option<Requests>,
 }
 
@@ -39,7 +39,7 @@ pub struct Requests {
     pub queries: Tally,
     /// Writes.
     pub writes: Tally,
-    /// Recent requests, older ones counting less.
+    /// Request count, decayed over time.
     pub recent: f64,
 }
 
@@ -48,13 +48,13 @@ pub struct Requests {
 pub struct Tally {
     /// Requests.
     pub count: u64,
-    /// Requests that ended in an error.
+    /// Failed requests.
     pub errors: u64,
-    /// Time of all requests together.
+    /// Total request time.
     pub seconds: f64,
 }
 
-/// A size: its name for all namespaces and for one, its help, and its value.
+/// A size metric: aggregate name, per-namespace name, help text and getter.
 type Size = (&'static str, &'static str, &'static str, fn(&Usage) -> u64);
 
 const SIZES: [Size; 4] = [
@@ -86,7 +86,7 @@ const SIZES: [Size; 4] = [
 const FILES_HELP: &str = "Bytes of live segments, by kind of file.";
 const LAG_HELP: &str = "Age of the oldest rows in no segment.";
 
-/// Renders the metrics of some namespaces. Each scrape has its own registry, so that no series outlives its namespace.
+/// Renders namespace metrics. Each scrape uses a fresh registry, so that no series outlives its namespace.
 pub fn render(all: &[Usage]) -> Result<String> {
     let mut registrar = Registrar::default();
     totals(&mut registrar, all)?;

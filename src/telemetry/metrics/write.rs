@@ -66,7 +66,7 @@ impl WriteMetrics {
         }
     }
 
-    /// Counts a write request or a bulk load by the HTTP status of its answer.
+    /// Counts a write request or bulk load by HTTP status.
     pub fn count_batch(&self, status: u16) {
         let [ok, refused, failed] = &self.batches;
         match status {

@@ -1,4 +1,4 @@
-//! The cache over a disk that keeps, loses and damages parts.
+//! The cache over a disk that loses and corrupts parts.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use super::{BLOCK, BYTES, Setup};
 use crate::error::ErrorKind;
 use crate::store::count::RequestCounter;
 
-/// What a disk does with every read, and with puts where it is full.
+/// The fault applied to every read, or for `Full` to every put.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Fault {
     None,
@@ -20,7 +20,7 @@ enum Fault {
     Unreadable,
     Flip,
     Truncate,
-    /// Gives another part, which is whole.
+    /// Returns a different, intact part.
     Mistake,
     Hang,
 }
@@ -82,13 +82,13 @@ impl Disk for TestDisk {
     }
 }
 
-/// Another life of a node: what memory had is gone.
+/// Simulates a restart: the same disk, empty memory.
 async fn restarted(disk: &Arc<TestDisk>) -> Setup {
     let limits = CacheLimits::of_total(64 << 20);
     Setup::on_disk(Some(Arc::clone(disk) as Arc<dyn Disk>), limits).await
 }
 
-/// Reads a few blocks, pieces and a source, and looks whether they are right.
+/// Reads and checks a few blocks, pieces and a source.
 async fn read_all_kinds(setup: &Setup) {
     let range = BLOCK - 5..3 * BLOCK;
     let read = setup.read(range.clone()).await.expect("blocks");
@@ -117,7 +117,7 @@ async fn read_after_a_restart_asks_the_disk_and_not_the_store() {
     let wanted = 3 * BLOCK + (BLOCK + 6) + (BYTES - 9 * BLOCK) + (BLOCK + 1);
     let counts = counter.snapshot();
     assert_eq!((counts.disk_bytes, counts.memory_bytes), (wanted, 0));
-    // Now they are in memory, but for what its reader decodes.
+    // The second read hits memory, except for the source.
     counter.scope(read_all_kinds(&second)).await;
     let again = counter.snapshot() - counts;
     assert_eq!(again.disk_bytes, BLOCK + 1);
@@ -227,7 +227,7 @@ async fn folder_with_damaged_files_opens_and_gives_what_is_whole() {
         for entry in std::fs::read_dir(room).expect("a room") {
             let path = entry.expect("an entry").path();
             let mut bytes = std::fs::read(&path).expect("a file");
-            // A bit in each page that has any.
+            // Flip a bit in every third page, unless it is empty.
             for page in bytes.chunks_mut(4 << 10).skip(1).step_by(3) {
                 if page.iter().any(|byte| *byte != 0) {
                     page[100] ^= 1;
