@@ -29,7 +29,7 @@ const PASSAGES_ROWS: u64 = 100_000;
 const DIMS: usize = 768;
 
 /// A query in both dialects, with the conversion that makes the results comparable.
-struct Question {
+struct QueryCase {
     name: &'static str,
     namespace: &'static str,
     /// Builds the n-th variant, in JSON and in SQL.
@@ -43,10 +43,10 @@ fn count(filters: &Value) -> Value {
     json!({"aggregate_by": {"n": ["Count"]}, "filters": filters})
 }
 
-fn questions() -> Vec<Question> {
+fn questions() -> Vec<QueryCase> {
     let total = |answer: &Value| vec![vec![answer["aggregations"]["n"].clone()]];
     vec![
-        Question {
+        QueryCase {
             name: "count, a range of 1 %",
             namespace: CATALOGUE,
             asked: |n| {
@@ -63,14 +63,14 @@ fn questions() -> Vec<Question> {
             },
             rows: total,
         },
-        Question {
+        QueryCase {
             name: "count, one value of 1,000",
             namespace: CATALOGUE,
             asked: |n| count(&json!(["topic", "Eq", format!("topic-{n}")])),
             sql: |n| format!("select count(*) from docs where topic = 'topic-{n}'"),
             rows: total,
         },
-        Question {
+        QueryCase {
             name: "count, a value and a range",
             namespace: CATALOGUE,
             asked: |n| {
@@ -88,7 +88,7 @@ fn questions() -> Vec<Question> {
             },
             rows: total,
         },
-        Question {
+        QueryCase {
             name: "first 100 by price, one shelf",
             namespace: CATALOGUE,
             asked: |n| {
@@ -107,7 +107,7 @@ fn questions() -> Vec<Question> {
             },
             rows: |answer| pairs(&answer["rows"], ["id", "price"]),
         },
-        Question {
+        QueryCase {
             name: "first 100 by price",
             namespace: CATALOGUE,
             asked: |n| json!({"rank_by": ["price", "desc"], "limit": 100 + n, "include_attributes": ["price"]}),
@@ -119,7 +119,7 @@ fn questions() -> Vec<Question> {
             },
             rows: |answer| pairs(&answer["rows"], ["id", "price"]),
         },
-        Question {
+        QueryCase {
             name: "count of each of 1,000 topics",
             namespace: CATALOGUE,
             asked: |n| json!({"aggregate_by": {"n": ["Count"]}, "group_by": ["topic"], "limit": 5_000 + n}),
@@ -131,7 +131,7 @@ fn questions() -> Vec<Question> {
             },
             rows: |answer| pairs(&answer["aggregation_groups"], ["topic", "n"]),
         },
-        Question {
+        QueryCase {
             name: "nearest 10 of 0.1 %, exact",
             namespace: PASSAGES,
             asked: |n| {
@@ -206,7 +206,7 @@ fn main() {
     }
 }
 
-fn compare(question: &Question, server: &Server, client: &mut Client, peer: &mut Option<DuckDb>) {
+fn compare(question: &QueryCase, server: &Server, client: &mut Client, peer: &mut Option<DuckDb>) {
     let path = format!("/v2/namespaces/{}/query", question.namespace);
     let requests: Vec<_> = (0..(ROUNDS * TIMES_A_ROUND) as u64 + 1)
         .map(|n| request("POST", &path, &(question.asked)(n).to_string()))

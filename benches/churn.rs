@@ -341,14 +341,14 @@ fn metrics(client: &mut Client) -> BTreeMap<String, f64> {
 }
 
 /// Timings of a repeated query.
-struct Taken {
+struct QueryTimings {
     p50_ms: f64,
     p95_ms: f64,
     /// CPU time of the query threads only.
     cpu_ms: f64,
 }
 
-impl std::fmt::Display for Taken {
+impl std::fmt::Display for QueryTimings {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let (p50, p95, cpu) = (self.p50_ms, self.p95_ms, self.cpu_ms);
         write!(f, "p50 {p50:.2} ms, p95 {p95:.2} ms, CPU {cpu:.3} ms")
@@ -370,7 +370,7 @@ fn query_cpu(server: &Server) -> Option<Duration> {
 }
 
 /// Times queries while `work` runs.
-fn taken_while(server: &Server, work: impl FnOnce(&mut Client) + Send) -> Taken {
+fn taken_while(server: &Server, work: impl FnOnce(&mut Client) + Send) -> QueryTimings {
     let cpu_before = query_cpu(server).unwrap_or_default();
     let over = AtomicBool::new(false);
     let mut taken: Vec<f64> = Vec::new();
@@ -396,7 +396,7 @@ fn taken_while(server: &Server, work: impl FnOnce(&mut Client) + Send) -> Taken 
         / taken.len() as f64;
     taken.sort_by(f64::total_cmp);
     let at = |share: f64| taken[((taken.len() - 1) as f64 * share) as usize];
-    Taken {
+    QueryTimings {
         p50_ms: at(0.5),
         p95_ms: at(0.95),
         cpu_ms,

@@ -30,7 +30,7 @@ use elacsym::http::{App, router};
 use elacsym::namespace::{Engine, EngineOptions, World};
 use elacsym::runtime::{ComputePool, MemoryBudget, OsEntropy, SystemClock};
 use elacsym::store::Bucket;
-use elacsym::store::count::Counting;
+use elacsym::store::count::CountingLayer;
 use elacsym::store::local::LocalBucket;
 use elacsym::telemetry::Metrics;
 use serde_json::{Value, json};
@@ -70,7 +70,7 @@ fn main() {
 /// The router of a cold engine.
 fn server(bucket: &Arc<dyn Bucket>) -> Router {
     let world = World {
-        bucket: Arc::new(Counting::new(Arc::clone(bucket))),
+        bucket: Arc::new(CountingLayer::new(Arc::clone(bucket))),
         disk: None,
         clock: Arc::new(SystemClock::new()),
         entropy: Arc::new(OsEntropy),
@@ -91,7 +91,7 @@ fn server(bucket: &Arc<dyn Bucket>) -> Router {
 
 fn slowly(bucket: &Arc<dyn Bucket>) -> Router {
     server(
-        &(Arc::new(slow::Slow {
+        &(Arc::new(slow::SlowBucket {
             inner: Arc::clone(bucket),
             read_ms: GET_MS,
             write_ms: PUT_MS,
@@ -165,10 +165,10 @@ async fn timed(app: &Router, path: &str, body: &Value) -> (f64, Value) {
 }
 
 /// Builds the body of a query that targets a row.
-type Ask = fn(u64) -> Value;
+type QueryBuilder = fn(u64) -> Value;
 
 async fn read(bucket: &Arc<dyn Bucket>, rows: u64) {
-    let kinds: [(&str, Ask); 4] = [
+    let kinds: [(&str, QueryBuilder); 4] = [
         (
             "vectors",
             |id| json!({"rank_by": ["vector", "ANN", vector(id)], "limit": 10}),

@@ -45,13 +45,13 @@ fn memory(server: &Server) -> (u64, u64) {
 }
 
 /// A connection that accepts any status and reconnects after a failure.
-struct Asker {
+struct LoadClient {
     address: String,
     stream: Option<TcpStream>,
     read: Vec<u8>,
 }
 
-impl Asker {
+impl LoadClient {
     fn new(address: &str) -> Self {
         Self {
             address: address.to_owned(),
@@ -146,7 +146,7 @@ fn query(n: u64) -> String {
 }
 
 /// Response latencies by status, ms.
-type Answers = BTreeMap<u16, Vec<f64>>;
+type LatenciesByStatus = BTreeMap<u16, Vec<f64>>;
 
 /// Sends queries until stopped; each connection starts at most one per `every`.
 async fn ask(
@@ -155,13 +155,13 @@ async fn ask(
     clients: usize,
     every: Duration,
     stop: Duration,
-) -> Answers {
-    let answers = Arc::new(Mutex::new(Answers::new()));
+) -> LatenciesByStatus {
+    let answers = Arc::new(Mutex::new(LatenciesByStatus::new()));
     let stopped = Arc::new(AtomicBool::new(false));
     let path = format!("/v2/namespaces/{namespace}/query");
     let tasks = (0..clients).map(|number| {
         let (answers, stopped, path) = (Arc::clone(&answers), Arc::clone(&stopped), path.clone());
-        let mut client = Asker::new(&server.address);
+        let mut client = LoadClient::new(&server.address);
         tokio::spawn(async move {
             let mut n = number as u64 * 1_000_003;
             while !stopped.load(Ordering::Relaxed) {
@@ -195,7 +195,7 @@ fn quantile(times: &mut [f64], share: f64) -> f64 {
 }
 
 /// Prints the responses of a phase; returns the p99 of the successful ones.
-fn tell(what: &str, seconds: f64, mut answers: Answers, server: &Server) -> f64 {
+fn tell(what: &str, seconds: f64, mut answers: LatenciesByStatus, server: &Server) -> f64 {
     let mut right = answers.remove(&200).unwrap_or_default();
     let (p50, p99) = (quantile(&mut right, 0.5), quantile(&mut right, 0.99));
     let others: Vec<String> = answers

@@ -20,7 +20,7 @@ use std::time::Instant;
 
 use elacsym::filter;
 use elacsym::query::reply::Reply;
-use elacsym::query::request::Questions;
+use elacsym::query::request::QueryRequest;
 use elacsym::types::{DocId, NamespaceName};
 
 /// The server's allocator, which also gives it huge pages.
@@ -63,9 +63,9 @@ fn main() {
                 filter::parse(&json).expect("a filter")
             });
             let began = Instant::now();
-            let asked = Questions {
+            let asked = QueryRequest {
                 target_recall: (percent > 0).then_some(percent as f64 / 100.0),
-                ..Questions::from(query)
+                ..QueryRequest::from(query)
             };
             let reply = runtime.block_on(engine.ask(&name, &asked)).map(Reply::from);
             let taken = began.elapsed().as_nanos() as u64;

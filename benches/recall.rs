@@ -25,7 +25,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use elacsym::namespace::{Engine, EngineOptions, World};
-use elacsym::query::request::Questions;
+use elacsym::query::request::QueryRequest;
 use elacsym::runtime::{ComputePool, SeededEntropy, SystemClock};
 use elacsym::store::object::ObjectBucket;
 use elacsym::telemetry::Metrics;
@@ -249,9 +249,9 @@ fn nearest(set: &Set, query: &[f32]) -> Vec<u64> {
     best.into_sorted().into_iter().map(|(_, id)| id).collect()
 }
 
-fn asked(vector: &[f32], target_recall: Option<f64>) -> Questions {
-    Questions {
+fn asked(vector: &[f32], target_recall: Option<f64>) -> QueryRequest {
+    QueryRequest {
         target_recall,
-        ..Questions::from(engine::nearest(vector, TOP_K))
+        ..QueryRequest::from(engine::nearest(vector, TOP_K))
     }
 }

@@ -7,12 +7,14 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use elacsym::runtime::SystemClock;
 use elacsym::runtime::clock::sleep_ms;
-use elacsym::store::{Bucket, CreateOutcome, Fetched, GetOutcome, Listed, StoreError, StoreKind};
+use elacsym::store::{
+    Bucket, CreateOutcome, GetOutcome, ListEntry, ObjectData, StoreError, StoreKind,
+};
 use elacsym::types::{Clock, Timestamp};
 
 /// A bucket that delays and dates every response.
 #[derive(Debug)]
-pub(crate) struct Slow {
+pub(crate) struct SlowBucket {
     pub(crate) inner: Arc<dyn Bucket>,
     /// Latency of reads, listings and deletes, milliseconds.
     pub(crate) read_ms: u64,
@@ -20,7 +22,7 @@ pub(crate) struct Slow {
     pub(crate) write_ms: u64,
 }
 
-impl Slow {
+impl SlowBucket {
     /// HTTP dates have one-second resolution.
     fn date() -> Option<Timestamp> {
         Some(Timestamp(SystemClock::new().now().0 / 1_000 * 1_000))
@@ -29,8 +31,8 @@ impl Slow {
     fn dated(outcome: GetOutcome) -> GetOutcome {
         let store_date = Self::date();
         match outcome {
-            GetOutcome::Found(Fetched { bytes, .. }) => {
-                GetOutcome::Found(Fetched { bytes, store_date })
+            GetOutcome::Found(ObjectData { bytes, .. }) => {
+                GetOutcome::Found(ObjectData { bytes, store_date })
             }
             GetOutcome::Missing { .. } => GetOutcome::Missing { store_date },
         }
@@ -38,7 +40,7 @@ impl Slow {
 }
 
 #[async_trait]
-impl Bucket for Slow {
+impl Bucket for SlowBucket {
     async fn create(&self, key: &str, bytes: Bytes) -> Result<CreateOutcome, StoreError> {
         sleep_ms(self.write_ms).await;
         Ok(match self.inner.create(key, bytes).await? {
@@ -69,7 +71,7 @@ impl Bucket for Slow {
         prefix: &str,
         start_after: Option<&str>,
         limit: Option<usize>,
-    ) -> Result<Vec<Listed>, StoreError> {
+    ) -> Result<Vec<ListEntry>, StoreError> {
         sleep_ms(self.read_ms).await;
         self.inner.list(prefix, start_after, limit).await
     }

@@ -34,7 +34,7 @@ impl Keyring {
         let parse = |(idx, text): (usize, &String)| {
             KeyDigest::parse(text).ok_or_else(|| {
                 let message = format!(
-                    "key digest {idx} is no SHA-256: expected 64 hexadecimal digits, found {} bytes",
+                    "key digest {idx} is not a SHA-256 digest: expected 64 hexadecimal digits, found {} bytes",
                     text.len()
                 );
                 Error::new(ErrorKind::InvalidRequest, "invalid_config", message)

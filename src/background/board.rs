@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::format::dirty::DirtyHint;
-use crate::namespace::{Attended, OpenTail};
-use crate::store::Listed;
+use crate::namespace::{AttendOutcome, OpenTail};
+use crate::store::ListEntry;
 use crate::types::{NamespaceId, NamespaceName, limits};
 
 /// Maximum backoff after a failure, milliseconds.
@@ -14,7 +14,7 @@ const DAMAGED_READS: u32 = 2;
 
 /// Scheduling delays, milliseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Waits {
+pub(super) struct Delays {
     /// The age at which rows are due for a flush.
     pub(super) age_ms: u64,
     /// The grace period in which only their writer flushes them.
@@ -25,11 +25,11 @@ pub(super) struct Waits {
 
 /// The state of a hint on this node.
 #[derive(Debug)]
-enum Seen {
+enum HintState {
     Read {
         /// The round in which it was read.
         round: u64,
-        wanted: Vec<Wanted>,
+        wanted: Vec<HintedNamespace>,
     },
     Damaged {
         reads: u32,
@@ -40,7 +40,7 @@ enum Seen {
 
 /// A namespace that a hint names.
 #[derive(Debug)]
-struct Wanted {
+struct HintedNamespace {
     namespace: NamespaceId,
     name: NamespaceName,
     due_ms: u64,
@@ -49,7 +49,7 @@ struct Wanted {
 
 /// The backoff state of a namespace whose flush failed.
 #[derive(Debug, Clone, Copy)]
-struct Failed {
+struct RetryState {
     times: u32,
     not_before_ms: u64,
 }
@@ -57,18 +57,18 @@ struct Failed {
 /// This node's record of the hints in the bucket.
 #[derive(Debug)]
 pub(super) struct Board {
-    waits: Waits,
-    hints: BTreeMap<String, Seen>,
-    failed: BTreeMap<NamespaceId, Failed>,
+    delays: Delays,
+    hints: BTreeMap<String, HintState>,
+    failed: BTreeMap<NamespaceId, RetryState>,
     /// Namespaces being processed, and the round in which each started.
     in_flight: BTreeMap<NamespaceId, u64>,
     n_wanted: usize,
 }
 
 impl Board {
-    pub(super) fn new(waits: Waits) -> Self {
+    pub(super) fn new(delays: Delays) -> Self {
         Self {
-            waits,
+            delays,
             hints: BTreeMap::new(),
             failed: BTreeMap::new(),
             in_flight: BTreeMap::new(),
@@ -89,13 +89,13 @@ impl Board {
     }
 
     /// Selects a bounded number of listed hints to read; none if the tracking limit is reached.
-    pub(super) fn unread<'a>(&self, listed: &'a [Listed]) -> Vec<&'a Listed> {
+    pub(super) fn unread<'a>(&self, listed: &'a [ListEntry]) -> Vec<&'a ListEntry> {
         if self.n_wanted >= limits::HINTED_NAMESPACES_MAX {
             return Vec::new();
         }
-        let is_unread = |listed: &&Listed| match self.hints.get(&listed.key) {
-            None | Some(Seen::Damaged { .. }) => true,
-            Some(Seen::Read { .. } | Seen::Unknown) => false,
+        let is_unread = |listed: &&ListEntry| match self.hints.get(&listed.key) {
+            None | Some(HintState::Damaged { .. }) => true,
+            Some(HintState::Read { .. } | HintState::Unknown) => false,
         };
         let unread = listed.iter().filter(is_unread);
         unread.take(limits::HINTS_READ_MAX).collect()
@@ -110,18 +110,18 @@ impl Board {
         spread_ms: u64,
         (now_ms, round): (u64, u64),
     ) {
-        let Waits {
+        let Delays {
             age_ms: due_age_ms,
             slack_ms,
             ..
-        } = self.waits;
+        } = self.delays;
         let wanted = hint.namespaces.into_iter().map(|named| {
             let waited_ms = named.waited_ms.saturating_add(age_ms);
             let left_ms = due_age_ms.saturating_sub(waited_ms);
             let due_ms = [left_ms, slack_ms, spread_ms]
                 .into_iter()
                 .fold(now_ms, u64::saturating_add);
-            Wanted {
+            HintedNamespace {
                 namespace: named.namespace,
                 name: named.name,
                 due_ms,
@@ -129,23 +129,24 @@ impl Board {
             }
         });
         let wanted = wanted.collect();
-        self.hints.insert(key, Seen::Read { round, wanted });
+        self.hints.insert(key, HintState::Read { round, wanted });
         self.count();
     }
 
     /// Records that a hint failed to decode. Returns whether it should be deleted.
     pub(super) fn damaged(&mut self, key: &str) -> bool {
         let reads = match self.hints.get(key) {
-            Some(Seen::Damaged { reads }) => reads + 1,
+            Some(HintState::Damaged { reads }) => reads + 1,
             _ => 1,
         };
-        self.hints.insert(key.to_owned(), Seen::Damaged { reads });
+        self.hints
+            .insert(key.to_owned(), HintState::Damaged { reads });
         reads >= DAMAGED_READS
     }
 
     /// Marks an object as ignored because it is not a hint of this version.
     pub(super) fn unknown(&mut self, key: &str) {
-        self.hints.insert(key.to_owned(), Seen::Unknown);
+        self.hints.insert(key.to_owned(), HintState::Unknown);
     }
 
     /// Whether a hint names this namespace.
@@ -161,9 +162,9 @@ impl Board {
         tails: &BTreeMap<NamespaceId, OpenTail>,
         spread_ms: u64,
     ) -> Vec<(NamespaceId, NamespaceName)> {
-        let Waits {
+        let Delays {
             age_ms, slack_ms, ..
-        } = self.waits;
+        } = self.delays;
         let mut due: BTreeMap<NamespaceId, (u64, &NamespaceName)> = BTreeMap::new();
         let hinted = self.wanted().filter(|wanted| !wanted.is_done);
         let hinted = hinted.map(|wanted| (wanted.namespace, wanted.due_ms, &wanted.name));
@@ -192,7 +193,7 @@ impl Board {
             .collect();
         now.sort_by_key(|(due_ms, id, _)| (*due_ms, *id));
         self.failed.retain(|id, _| known.contains(id));
-        let room = limits::FOUND_IN_FLIGHT_MAX.saturating_sub(self.in_flight.len());
+        let room = limits::FINDER_IN_FLIGHT_MAX.saturating_sub(self.in_flight.len());
         now.into_iter()
             .take(room)
             .map(|(_, id, name)| (id, name))
@@ -205,25 +206,27 @@ impl Board {
     }
 
     /// Records the outcome for a namespace; `None` for a failure.
-    pub(super) fn ended(&mut self, id: NamespaceId, attended: Option<Attended>, now_ms: u64) {
+    pub(super) fn ended(&mut self, id: NamespaceId, attended: Option<AttendOutcome>, now_ms: u64) {
         let Some(began) = self.in_flight.remove(&id) else {
             return;
         };
         let again_ms = match attended {
-            Some(Attended::Nothing | Attended::Flushed) => {
+            Some(AttendOutcome::Nothing | AttendOutcome::Flushed) => {
                 self.failed.remove(&id);
                 self.finish(id, began);
                 return;
             }
-            Some(Attended::FlushedInPart) => self.waits.age_ms.saturating_add(self.waits.slack_ms),
-            Some(Attended::Busy) => self.waits.again_ms,
+            Some(AttendOutcome::FlushedInPart) => {
+                self.delays.age_ms.saturating_add(self.delays.slack_ms)
+            }
+            Some(AttendOutcome::Busy) => self.delays.again_ms,
             None => {
                 let times = self.failed.get(&id).map_or(0, |failed| failed.times);
-                let doubled = self.waits.again_ms.saturating_mul(1 << times.min(16));
+                let doubled = self.delays.again_ms.saturating_mul(1 << times.min(16));
                 let times = times.saturating_add(1);
-                let again_ms = doubled.min(RETRY_MS_MAX.max(self.waits.again_ms));
+                let again_ms = doubled.min(RETRY_MS_MAX.max(self.delays.again_ms));
                 let not_before_ms = now_ms.saturating_add(again_ms);
-                let failed = Failed {
+                let failed = RetryState {
                     times,
                     not_before_ms,
                 };
@@ -239,7 +242,7 @@ impl Board {
     /// Marks a namespace as done, except in hints read after the attempt began: those may cover newer rows.
     fn finish(&mut self, id: NamespaceId, began: u64) {
         for seen in self.hints.values_mut() {
-            if let Seen::Read { round, wanted } = seen
+            if let HintState::Read { round, wanted } = seen
                 && *round <= began
             {
                 let wanted = wanted.iter_mut().filter(|wanted| wanted.namespace == id);
@@ -250,7 +253,7 @@ impl Board {
 
     fn postpone(&mut self, id: NamespaceId, due_ms: u64) {
         for seen in self.hints.values_mut() {
-            if let Seen::Read { wanted, .. } = seen {
+            if let HintState::Read { wanted, .. } = seen {
                 let wanted = wanted.iter_mut().filter(|wanted| wanted.namespace == id);
                 wanted.for_each(|wanted| wanted.due_ms = due_ms);
             }
@@ -259,10 +262,10 @@ impl Board {
 
     /// Returns a bounded number of hints that can be deleted.
     pub(super) fn finished(&self) -> Vec<String> {
-        let is_finished = |seen: &Seen| match seen {
-            Seen::Read { wanted, .. } => wanted.iter().all(|wanted| wanted.is_done),
-            Seen::Damaged { reads } => *reads >= DAMAGED_READS,
-            Seen::Unknown => false,
+        let is_finished = |seen: &HintState| match seen {
+            HintState::Read { wanted, .. } => wanted.iter().all(|wanted| wanted.is_done),
+            HintState::Damaged { reads } => *reads >= DAMAGED_READS,
+            HintState::Unknown => false,
         };
         let finished = self.hints.iter().filter(|(_, seen)| is_finished(seen));
         let finished = finished.map(|(key, _)| key.clone());
@@ -275,10 +278,10 @@ impl Board {
         self.count();
     }
 
-    fn wanted(&self) -> impl Iterator<Item = &Wanted> {
+    fn wanted(&self) -> impl Iterator<Item = &HintedNamespace> {
         self.hints.values().flat_map(|seen| match seen {
-            Seen::Read { wanted, .. } => wanted.as_slice(),
-            Seen::Damaged { .. } | Seen::Unknown => &[],
+            HintState::Read { wanted, .. } => wanted.as_slice(),
+            HintState::Damaged { .. } | HintState::Unknown => &[],
         })
     }
 

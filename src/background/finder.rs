@@ -6,16 +6,16 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::BackgroundOptions;
-use super::board::{Board, Waits, is_within};
+use super::board::{Board, Delays, is_within};
 use super::book::Book;
 use super::sweep::Sweep;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::dirty;
 use crate::format::path::{self, DirtyKey};
-use crate::namespace::{Attended, Engine, World};
+use crate::namespace::{AttendOutcome, Engine, World};
 use crate::runtime::Shutdown;
 use crate::runtime::clock::{sleep_ms, within_ms};
-use crate::store::{GetOutcome, Listed, StoreError};
+use crate::store::{GetOutcome, ListEntry, StoreError};
 use crate::types::{NamespaceId, NamespaceName, limits};
 
 /// Timeout for the final hint at shutdown, milliseconds.
@@ -25,7 +25,7 @@ const HOUR_MS: i64 = 60 * 60 * 1_000;
 const SPREAD_PART: u64 = 16;
 
 /// Outcomes of finished flush attempts, drained by the next round.
-type Ended = Arc<Mutex<Vec<(NamespaceId, Result<Attended>)>>>;
+type OutcomeQueue = Arc<Mutex<Vec<(NamespaceId, Result<AttendOutcome>)>>>;
 
 /// The background loop of one node.
 pub(super) struct Finder {
@@ -37,7 +37,7 @@ pub(super) struct Finder {
     book: Book,
     board: Board,
     sweep: Sweep,
-    ended: Ended,
+    ended: OutcomeQueue,
     /// The key after which the next listing starts, if the hints span several pages.
     cursor: Option<String>,
     rounds: u64,
@@ -55,13 +55,13 @@ impl Finder {
         let mut finder = Self {
             node: world.entropy.next_u128(),
             book: Book::default(),
-            board: Board::new(Waits {
+            board: Board::new(Delays {
                 age_ms: options.flush_age_ms,
                 slack_ms: interval_ms.saturating_mul(2),
                 again_ms: interval_ms,
             }),
             sweep: Sweep::new(now, options.sweep_ms, world.entropy.next_u128()),
-            ended: Ended::default(),
+            ended: OutcomeQueue::default(),
             cursor: None,
             rounds: 0,
             next_hint_ms: now,
@@ -185,7 +185,7 @@ impl Finder {
                 self.board.learn(key.clone(), hint, 0, spread_ms, at);
                 self.book.put(draft, key);
             }
-            Err(error) => self.failed("dirty hint was not put", &error.into()),
+            Err(error) => self.failed("failed to write dirty hint", &error.into()),
         }
     }
 
@@ -195,7 +195,7 @@ impl Finder {
                 self.board.deleted(key);
                 self.book.gone(|gone| gone == key);
             }
-            Err(error) => self.failed("dirty hint was not deleted", &error.into()),
+            Err(error) => self.failed("failed to delete dirty hint", &error.into()),
         }
     }
 
@@ -215,7 +215,7 @@ impl Finder {
         self.take_ended();
         match self.list().await {
             Ok(listed) => self.read(&listed).await,
-            Err(error) => self.failed("dirty hints were not listed", &error.into()),
+            Err(error) => self.failed("failed to list dirty hints", &error.into()),
         }
         self.begin();
         for key in self.board.finished() {
@@ -231,14 +231,14 @@ impl Finder {
             if let Err(error) = &attended {
                 self.world.metrics.finder.failures_total.inc();
                 let error = error.chain();
-                tracing::warn!(namespace_id = %id, error, "namespace that is due was not flushed");
+                tracing::warn!(namespace_id = %id, error, "failed to flush due namespace");
             }
             self.board.ended(id, attended.ok(), now);
         }
     }
 
     /// Lists one page of hints and forgets the deleted ones. If there are more pages, the next round continues.
-    async fn list(&mut self) -> Result<Vec<Listed>, StoreError> {
+    async fn list(&mut self) -> Result<Vec<ListEntry>, StoreError> {
         let after = self.cursor.take();
         let most = limits::HINTS_LISTED_MAX;
         let bucket = &self.world.bucket;
@@ -257,13 +257,13 @@ impl Finder {
     }
 
     /// Reads the hints that this node has not seen.
-    async fn read(&mut self, listed: &[Listed]) {
-        let unread: Vec<Listed> = self.board.unread(listed).into_iter().cloned().collect();
+    async fn read(&mut self, listed: &[ListEntry]) {
+        let unread: Vec<ListEntry> = self.board.unread(listed).into_iter().cloned().collect();
         for listed in unread {
             let key = &listed.key;
             if path::parse_dirty(key).is_err() {
                 self.world.metrics.finder.hints_damaged_total.inc();
-                tracing::warn!(object_key = %key, "object is no dirty hint and is left alone");
+                tracing::warn!(object_key = %key, "ignoring object that is not a dirty hint");
                 self.board.unknown(key);
                 continue;
             }
@@ -272,7 +272,7 @@ impl Finder {
                 // Deleted since it was listed.
                 Ok(GetOutcome::Missing { .. }) => continue,
                 Err(error) => {
-                    self.failed("dirty hint was not read", &error.into());
+                    self.failed("failed to read dirty hint", &error.into());
                     continue;
                 }
             };
@@ -292,7 +292,7 @@ impl Finder {
     }
 
     /// Reads a hint. An oversized one is read only far enough for the decoder to reject it.
-    async fn fetch(&self, listed: &Listed) -> Result<GetOutcome, StoreError> {
+    async fn fetch(&self, listed: &ListEntry) -> Result<GetOutcome, StoreError> {
         let most = limits::DIRTY_HINT_BYTES_MAX;
         let bucket = &self.world.bucket;
         match listed.size_bytes > most {
@@ -334,19 +334,19 @@ impl Finder {
         }
         let share = match self.sweep.next(&self.engine, self.now()).await {
             Ok(share) => share,
-            Err(error) => return self.failed("names were not listed for a sweep", &error),
+            Err(error) => return self.failed("failed to list names for a sweep", &error),
         };
         for name in share {
             if let Err(error) = self.look(&name).await {
                 self.world.metrics.finder.failures_total.inc();
-                tracing::warn!(namespace = %name, error = %error.chain(), "sweep passed over a namespace");
+                tracing::warn!(namespace = %name, error = %error.chain(), "sweep skipped a namespace");
             }
         }
     }
 
     /// Adds a dirty note for a namespace that has unflushed rows but is in no hint.
     async fn look(&mut self, name: &NamespaceName) -> Result<()> {
-        let Some(waiting) = self.engine.look_for_waiting(name).await? else {
+        let Some(waiting) = self.engine.find_unflushed(name).await? else {
             return Ok(());
         };
         let id = waiting.namespace;

@@ -87,7 +87,7 @@ impl Client {
             let http = http.build();
             return Ok(Self::Server {
                 http: http.map_err(|error| {
-                    Error::internal("cannot make an HTTP client").with_source(error)
+                    Error::internal("cannot create an HTTP client").with_source(error)
                 })?,
                 url: target.server.url(),
                 key: target.api_key.clone(),
@@ -141,8 +141,8 @@ impl Client {
         let (status, bytes) = match self {
             Self::Server { http, url, key } => {
                 let method = reqwest::Method::from_bytes(method.as_bytes());
-                let method =
-                    method.map_err(|error| Error::invalid("no such request").with_source(error))?;
+                let method = method
+                    .map_err(|error| Error::invalid("invalid HTTP method").with_source(error))?;
                 let mut request = http.request(method, format!("{url}{path}"));
                 if let Some(key) = key {
                     request = request.bearer_auth(key);
@@ -155,12 +155,13 @@ impl Client {
                 }
                 let answer = request.send().await;
                 let answer = answer.map_err(|error| {
-                    let message = format!("no answer from {url} (`--url`, ELACSYM_URL)");
+                    let message = format!("no response from {url} (`--url`, ELACSYM_URL)");
                     Error::unavailable(message).with_source(error)
                 })?;
                 let status = answer.status().as_u16();
                 let bytes = answer.bytes().await.map_err(|error| {
-                    Error::unavailable(format!("the answer of {url} broke off")).with_source(error)
+                    Error::unavailable(format!("the response from {url} was truncated"))
+                        .with_source(error)
                 })?;
                 (status, bytes)
             }
@@ -191,7 +192,7 @@ pub(super) fn with_client<T>(
 fn refusal(status: u16, answer: &Value) -> Error {
     let message = answer["error"].as_str().unwrap_or_default();
     let message = match message {
-        "" => format!("the server answered {status}"),
+        "" => format!("the server returned status {status}"),
         message => message.to_owned(),
     };
     let kind = match status {
@@ -208,7 +209,7 @@ fn refusal(status: u16, answer: &Value) -> Error {
         (Some(commits), Some(rows)) if commits != "0" => Error::new(
             kind,
             "server_refused",
-            format!("{message}; {rows} rows before it are written"),
+            format!("{message}; {rows} earlier rows were written"),
         ),
         _ => Error::new(kind, "server_refused", message),
     }

@@ -143,7 +143,7 @@ pub(super) fn queries(address: &str) -> String {
             &nearest,
         ),
         curl("the same among prints acquired since 1900", &filtered),
-        curl("titles that speak of fishing boats at sea", words),
+        curl("titles about fishing boats at sea", words),
         curl("the newest works", ordered),
     ]
     .concat()

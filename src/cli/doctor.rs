@@ -8,14 +8,14 @@ use crate::vector::kernel;
 
 /// Runs the checks and prints the results. Errors: the first failure.
 pub(super) fn doctor(settings: &Settings) -> Result<()> {
-    println!("settings: sound");
+    println!("settings: valid");
     wire::runtime()?.block_on(async {
         let parts = wire::parts(settings).await?;
         println!("distance kernels: {}", kernel::selected());
         println!("store: {}", parts.location);
         preflight::check_file_system(&parts, &settings.storage)?;
-preflight::check_laws(&parts).await?;
-        println!("store laws: all kept");
+preflight::check_conformance(&parts).await?;
+        println!("store conformance: all checks passed");
         if let Some(swept) = store::open::sweep(&settings.storage.url).await? {
             println!(
                 "unfinished files of crashed writers: {} removed ({} bytes), {} younger than an hour kept",

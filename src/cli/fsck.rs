@@ -5,12 +5,12 @@ use super::{engine, wire};
 use crate::config::Settings;
 use crate::error::{Error, Result};
 use crate::namespace::Engine;
-use crate::namespace::fsck::{self, Checked, Finding, Marked, Repair};
+use crate::namespace::fsck::{self, CheckReport, Finding, QuarantineStatus, Repair};
 use crate::types::NamespaceName;
 
 /// Options of a check.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Wish {
+pub(super) struct FsckOptions {
     /// Repair where possible.
     pub(super) repair: bool,
     /// Discard unreadable log entries.
@@ -20,17 +20,21 @@ pub(super) struct Wish {
 }
 
 /// Checks one namespace or all, and optionally repairs them. Errors: `Corrupted` if objects remain damaged or missing.
-pub(super) fn fsck(settings: &Settings, namespace: Option<&str>, wish: Wish) -> Result<()> {
+pub(super) fn fsck(
+    settings: &Settings,
+    namespace: Option<&str>,
+    options: FsckOptions,
+) -> Result<()> {
     let name = namespace.map(NamespaceName::parse).transpose()?;
     wire::runtime()?.block_on(async {
         wire::must_exist(&settings.storage.url).await?;
         let parts = wire::parts(settings).await?;
-        let done = match (wish.repair, wish.sum) {
+        let done = match (options.repair, options.sum) {
             (false, false) => {
                 let (bucket, clock, entropy) = (parts.bucket, parts.clock, parts.entropy);
                 fsck::check(bucket, clock, entropy, name.as_ref(), &mut print).await?
             }
-            _ => with_engine(settings, parts, name.as_ref(), wish).await?,
+            _ => with_engine(settings, parts, name.as_ref(), options).await?,
         };
         summarize(&done);
         match done.is_clean() {
@@ -51,20 +55,20 @@ async fn with_engine(
     settings: &Settings,
     parts: Parts,
     name: Option<&NamespaceName>,
-    wish: Wish,
-) -> Result<Checked> {
+    options: FsckOptions,
+) -> Result<CheckReport> {
     let engine = Engine::new(engine::world(settings, &parts)?, engine::options(settings));
     let (bucket, clock, entropy) = (parts.bucket, parts.clock, parts.entropy);
     // Disable background flushes and merges.
     engine.drain();
-    let done = match wish.repair {
+    let done = match options.repair {
         true => {
-            let accept_loss = wish.accept_loss;
+            let accept_loss = options.accept_loss;
             fsck::check_and_repair(&engine, name, accept_loss, &mut print, &mut print_repair).await
         }
         false => fsck::check(bucket, clock, entropy, name, &mut print).await,
     };
-    if done.is_ok() && wish.sum {
+    if done.is_ok() && options.sum {
         print_sums(&engine, name).await?;
     }
     engine.finish().await;
@@ -103,38 +107,38 @@ async fn print_sum(engine: &Engine, name: &NamespaceName) {
     }
 }
 
-fn summarize(done: &Checked) {
+fn summarize(done: &CheckReport) {
     println!(
-        "checked {} namespaces and the ends of {} dropped ones: {} objects read, {} bytes",
+        "checked {} namespaces and the final log entries of {} dropped ones: {} objects read, {} bytes",
         done.namespaces, done.dropped, done.objects, done.bytes
     );
     if done.orphans > 0 {
         println!(
-            "{} orphans take {} bytes: nothing refers to them, they cost space only",
+            "{} orphans take {} bytes: unreferenced and harmless",
             done.orphans, done.orphan_bytes
         );
     }
     if done.dirty_hints > 0 {
         println!(
-            "{} dirty hints: they tell servers of rows in no segment",
+            "{} dirty hints: they notify servers of unflushed rows",
             done.dirty_hints
         );
     }
     if done.advisory > 0 {
         println!(
-            "{} damaged advisory copies or hints: harmless, they are passed over",
+            "{} damaged advisory copies or hints: harmless, readers skip them",
             done.advisory
         );
     }
     if done.past > 0 {
         println!(
-            "{} damaged or missing objects that only states of the past refer to: they go with them",
+            "{} damaged or missing objects referenced only by historical states: they expire with those states",
             done.past
         );
     }
     if done.mended > 0 {
         println!(
-            "{} of {} quarantine markers name objects that are whole again or not needed any more",
+            "{} of {} quarantine markers name objects that are intact again or no longer needed",
             done.mended, done.quarantined
         );
     }
@@ -143,7 +147,7 @@ fn summarize(done: &Checked) {
 fn print_repair(repair: &Repair) {
     match repair {
         Repair::Rebuilt { object } => {
-            println!("rebuilt   {object}: a new index file has its place")
+            println!("rebuilt   {object}: replaced by a new index file")
         }
         Repair::Rewritten { object } => println!("rewritten {object}"),
         Repair::Unmarked { object, marker } => {
@@ -151,7 +155,7 @@ fn print_repair(repair: &Repair) {
         }
         Repair::Lost { object } => {
             println!(
-                "lost      {object}: given up with its documents; restart servers that had read it"
+                "lost      {object}: discarded with its documents; restart servers that had read it"
             );
         }
         Repair::Left { object, why } => println!("left      {object}: {why}"),
@@ -170,18 +174,18 @@ fn print(finding: &Finding) {
         Finding::Quarantined {
             object,
             marker,
-            now: Marked::Damaged,
+            now: QuarantineStatus::Damaged,
         } => println!("marked    {object}: still damaged; marker {marker}"),
         Finding::Quarantined {
             object,
             marker,
-            now: Marked::Whole,
-        } => println!("mended    {object}: reads well again; marker {marker} may be removed"),
+            now: QuarantineStatus::Whole,
+        } => println!("mended    {object}: intact again; marker {marker} may be removed"),
         Finding::Quarantined {
             object,
             marker,
-            now: Marked::Unreferenced,
-        } => println!("mended    {object}: nothing refers to it; marker {marker} may be removed"),
+            now: QuarantineStatus::Unreferenced,
+        } => println!("mended    {object}: unreferenced; marker {marker} may be removed"),
         Finding::Skipped { object, why } => println!("skipped   {object}: {why}"),
     }
 }

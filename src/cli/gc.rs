@@ -3,7 +3,7 @@
 use super::{engine, wire};
 use crate::config::Settings;
 use crate::error::Result;
-use crate::namespace::{Collected, Engine, Reaped};
+use crate::namespace::{Engine, GcReport, ReapReport};
 use crate::types::NamespaceName;
 
 /// Namespaces per listing request.
@@ -21,7 +21,7 @@ pub(super) fn gc(settings: &Settings, namespace: Option<&str>, dry_run: bool) ->
         options.gc.enabled = false;
         let engine = Engine::new(engine::world(settings, &parts)?, options);
         let done = match name {
-            Some(name) => collect(&engine, &name, dry_run, &mut Collected::default()).await,
+            Some(name) => collect(&engine, &name, dry_run, &mut GcReport::default()).await,
             None => all(&engine, dry_run).await,
         };
         engine.finish().await;
@@ -30,7 +30,7 @@ pub(super) fn gc(settings: &Settings, namespace: Option<&str>, dry_run: bool) ->
 }
 
 async fn all(engine: &Engine, dry_run: bool) -> Result<()> {
-    let mut total = Collected::default();
+    let mut total = GcReport::default();
     let mut after: Option<NamespaceName> = None;
     loop {
         let page = engine.list("", after.as_ref(), NAMES_A_PAGE).await?;
@@ -49,24 +49,24 @@ async fn all(engine: &Engine, dry_run: bool) -> Result<()> {
     let strays = engine.mark_strays(dry_run).await?;
     let reaped = engine.reap(dry_run).await?;
     let verb = verb(dry_run);
-    let Collected {
+    let GcReport {
         objects,
         bytes,
         kept,
         ..
     } = total;
     println!(
-        "{verb} {objects} objects that nothing refers to, {bytes} bytes; {kept} are kept for states of the past or claims"
+        "{verb} {objects} unreferenced objects, {bytes} bytes; {kept} kept for historical states or claims"
     );
-    let Reaped {
+    let ReapReport {
         namespaces,
         objects,
         waiting,
     } = reaped;
-    println!("{verb} {objects} objects of {namespaces} deleted namespaces; {waiting} wait");
+    println!("{verb} {objects} objects of {namespaces} deleted namespaces; {waiting} pending");
     if strays > 0 {
         println!(
-            "found {strays} namespaces that no name means: they go once the undelete period is over"
+            "found {strays} namespaces without a name: they are deleted after the undelete period"
         );
     }
     Ok(())
@@ -76,7 +76,7 @@ async fn collect(
     engine: &Engine,
     name: &NamespaceName,
     dry_run: bool,
-    total: &mut Collected,
+    total: &mut GcReport,
 ) -> Result<()> {
     let collected = engine.collect(name, dry_run).await?;
     if dry_run {

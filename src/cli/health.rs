@@ -13,7 +13,7 @@ const WAIT: Duration = Duration::from_secs(2);
 pub(super) fn health(settings: &Settings) -> Result<()> {
     let address = reachable(settings.server.listen);
     let status = ask(address).map_err(|error| {
-        Error::unavailable(format!("no server answers on {address}")).with_source(error)
+        Error::unavailable(format!("cannot reach a server on {address}")).with_source(error)
     })?;
     match status.split(' ').nth(1) {
         Some("200") => Ok(()),
@@ -79,7 +79,7 @@ mod tests {
             assert_eq!(health(&settings(listen)).is_ok(), is_ready, "{answer}");
             server.join().expect("it ends");
             let error = health(&settings(listen)).expect_err("nobody listens");
-            assert!(error.message().contains("no server answers"), "{error}");
+            assert!(error.message().contains("cannot reach a server"), "{error}");
         }
     }
 }

@@ -21,14 +21,14 @@ use crate::types::{Entropy, NamespaceName};
 /// Bytes read and sent per frame.
 const FRAME_BYTES: usize = 1 << 20;
 /// Initial retry backoff; doubles up to the maximum.
-const REST_MS: u64 = 500;
-const REST_MS_MAX: u64 = 4_000;
+const BACKOFF_MS: u64 = 500;
+const BACKOFF_MS_MAX: u64 = 4_000;
 const STDIN: &str = "/dev/stdin";
 /// Suffix of the schema file that `export` writes next to its output.
 pub(super) const SCHEMA_SUFFIX: &str = ".schema.json";
 
 /// File extensions and their formats.
-const ENDINGS: [(&str, &str); 12] = [
+const EXTENSIONS: [(&str, &str); 12] = [
     ("ndjson", "ndjson"),
     ("jsonl", "ndjson"),
     ("json", "json"),
@@ -84,7 +84,7 @@ pub(super) struct ImportArgs {
     #[arg(long, value_name = "ORDER")]
     dates: Option<String>,
     /// Action on invalid rows: abort stops the import, skip reports them and continues
-    #[arg(long, value_name = "WHAT", default_value = "abort")]
+    #[arg(long, value_name = "ACTION", default_value = "abort")]
     on_error: String,
     /// Show the schema and the first rows; write nothing
     #[arg(long)]
@@ -98,7 +98,7 @@ pub(super) struct ImportArgs {
 struct Input {
     path: PathBuf,
     format: String,
-    packing: Option<&'static str>,
+    compression: Option<&'static str>,
 }
 
 /// Imports files in order. Errors: stops at the first file that fails; earlier files stay imported.
@@ -145,7 +145,7 @@ fn found(argument: &str) -> Result<Vec<PathBuf>> {
         true => Err(Error::new(
             ErrorKind::NotFound,
             "object_not_found",
-            format!("no file is `{argument}`: expected a file, a folder with some, or a pattern"),
+            format!("no files match `{argument}`: expected a file, a directory or a glob pattern"),
         )),
     }
 }
@@ -157,27 +157,27 @@ fn unreadable(path: &Path, error: std::io::Error) -> Error {
 /// Infers the format and compression from a file name.
 fn ending(path: &Path) -> Option<(&'static str, Option<&'static str>)> {
     let name = path.file_name()?.to_string_lossy().to_lowercase();
-    let (name, packing) = match (name.strip_suffix(".gz"), name.strip_suffix(".zst")) {
+    let (name, compression) = match (name.strip_suffix(".gz"), name.strip_suffix(".zst")) {
         (Some(name), _) => (name, Some("gzip")),
         (_, Some(name)) => (name, Some("zstd")),
         _ => (name.as_str(), None),
     };
     let (_, ending) = name.rsplit_once('.')?;
-    let known = ENDINGS.iter().find(|(known, _)| *known == ending)?;
-    Some((known.1, packing))
+    let known = EXTENSIONS.iter().find(|(known, _)| *known == ending)?;
+    Some((known.1, compression))
 }
 
 fn input(path: PathBuf, format: Option<&str>) -> Result<Input> {
     let told = ending(&path);
     let format = format.or(told.map(|(format, _)| format)).ok_or_else(|| {
         Error::invalid(format!(
-            "`{}`: its name tells no format: give --format (ndjson, json, csv, tsv, parquet, arrow, npy, fvecs)",
+            "`{}`: cannot infer the format from the file name: pass --format (ndjson, json, csv, tsv, parquet, arrow, npy, fvecs)",
             path.display()
         ))
     })?;
     Ok(Input {
         format: format.to_owned(),
-        packing: told.and_then(|(_, packing)| packing),
+        compression: told.and_then(|(_, compression)| compression),
         path,
     })
 }
@@ -207,30 +207,32 @@ async fn one(
         false => None,
     };
     let mut headers = Vec::new();
-    if let Some(packing) = input.packing {
-        headers.push(("content-encoding", packing));
+    if let Some(compression) = input.compression {
+        headers.push(("content-encoding", compression));
     }
     if let Some(attempt) = &attempt {
         headers.push(("idempotency-key", attempt.key.as_str()));
     }
-    let (mut file, mut rest_ms) = (Some(file), REST_MS);
+    let (mut file, mut backoff_ms) = (Some(file), BACKOFF_MS);
     let answer = loop {
         let file = match file.take() {
             Some(file) => file,
             None => open(&input.path).await?,
         };
         let bar = progress(is_file.then_some(facts.len()), &shown);
-        let body = frames(file, bar.clone(), input.packing.is_none());
+        let body = frames(file, bar.clone(), input.compression.is_none());
         let answer = client.send("POST", &path, &headers, Some(body)).await;
         bar.finish_and_clear();
         match answer {
             // The idempotency key lets the server skip pieces it already has.
             Err(error)
-                if error.kind() == ErrorKind::Unavailable && is_file && rest_ms <= REST_MS_MAX =>
+                if error.kind() == ErrorKind::Unavailable
+                    && is_file
+                    && backoff_ms <= BACKOFF_MS_MAX =>
             {
                 eprintln!("elacsym: {}; trying again", error.message());
-                sleep_ms(rest_ms).await;
-                rest_ms *= 2;
+                sleep_ms(backoff_ms).await;
+                backoff_ms *= 2;
             }
             answer => break answer,
         }
@@ -394,7 +396,7 @@ fn report(shown: &str, name: &NamespaceName, answer: &Value, args: &ImportArgs) 
     }
     let failed = answer["rows_failed"].as_u64().unwrap_or_default();
     if failed > 0 {
-        eprintln!("  {failed} rows do not fit and were passed over:");
+        eprintln!("  {failed} invalid rows were skipped:");
     }
     for error in texts("errors") {
         eprintln!(

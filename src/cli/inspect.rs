@@ -35,8 +35,9 @@ pub(super) fn inspect(settings: &Settings, key: &str) -> Result<()> {
                 describe(key, &found.bytes)?
             }
         };
-        let text = serde_json::to_string_pretty(&shown)
-            .map_err(|error| Error::internal("the object does not print").with_source(error))?;
+        let text = serde_json::to_string_pretty(&shown).map_err(|error| {
+            Error::internal("cannot render the object as JSON").with_source(error)
+        })?;
         println!("{text}");
         Ok(())
     })
@@ -128,7 +129,7 @@ fn describe(key: &str, bytes: &bytes::Bytes) -> Result<Json> {
         return to_json(&record::decode::<NameRecord>(key, bytes)?);
     }
     Err(Error::invalid(format!(
-        "object `{key}` is of no kind this version knows"
+        "object `{key}` is of an unknown kind"
     )))
 }
 
@@ -151,5 +152,5 @@ fn slot(key: &str, bytes: &bytes::Bytes) -> Result<Json> {
 
 fn to_json(value: &impl serde::Serialize) -> Result<Json> {
     serde_json::to_value(value)
-        .map_err(|error| Error::internal("the object does not print").with_source(error))
+        .map_err(|error| Error::internal("cannot render the object as JSON").with_source(error))
 }

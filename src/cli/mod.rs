@@ -165,12 +165,12 @@ pub fn run() -> ExitCode {
             .load(&[])
             .and_then(|settings| inspect::inspect(&settings, &args.key)),
         Command::Fsck(args) => args.settings.load(&[]).and_then(|settings| {
-            let wish = fsck::Wish {
+            let options = fsck::FsckOptions {
                 repair: args.repair,
                 accept_loss: args.accept_loss,
                 sum: args.sum,
             };
-            fsck::fsck(&settings, args.namespace.as_deref(), wish)
+            fsck::fsck(&settings, args.namespace.as_deref(), options)
         }),
         Command::Gc(args) => args
             .settings

@@ -12,11 +12,11 @@ use crate::types::NamespaceName;
 #[derive(Debug, Args)]
 pub(super) struct NsArgs {
     #[command(subcommand)]
-    what: What,
+    command: NsCommand,
 }
 
 #[derive(Debug, Subcommand)]
-enum What {
+enum NsCommand {
     /// List namespaces
     List {
         #[command(flatten)]
@@ -65,17 +65,17 @@ pub(super) struct QueryArgs {
 
 /// Runs `ns`. Errors: the server's error.
 pub(super) fn ns(args: &NsArgs) -> Result<()> {
-    let (What::List { target, .. }
-    | What::Stats { target, .. }
-    | What::Delete { target, .. }
-    | What::Undelete { target, .. }) = &args.what;
-    with_client(target, async |client| on(client, &args.what).await)
+    let (NsCommand::List { target, .. }
+    | NsCommand::Stats { target, .. }
+    | NsCommand::Delete { target, .. }
+    | NsCommand::Undelete { target, .. }) = &args.command;
+    with_client(target, async |client| on(client, &args.command).await)
 }
 
-async fn on(client: &Client, what: &What) -> Result<()> {
-    match what {
-        What::List { prefix, .. } => list(client, prefix).await,
-        What::Stats { namespace, .. } => {
+async fn on(client: &Client, command: &NsCommand) -> Result<()> {
+    match command {
+        NsCommand::List { prefix, .. } => list(client, prefix).await,
+        NsCommand::Stats { namespace, .. } => {
             let name = NamespaceName::parse(namespace)?;
             let metadata = format!("/v2/namespaces/{name}/metadata");
             let mut answer = client.ask("GET", &metadata, None).await?;
@@ -84,20 +84,20 @@ async fn on(client: &Client, what: &What) -> Result<()> {
             print(&format!("{answer:#}"));
             Ok(())
         }
-        What::Delete { namespace, .. } => {
+        NsCommand::Delete { namespace, .. } => {
             let name = NamespaceName::parse(namespace)?;
             let path = format!("/v2/namespaces/{name}");
             client.ask("DELETE", &path, None).await?;
             print(&format!(
-                "deleted `{name}`; `elacsym ns undelete {name}` brings it back for a day"
+                "deleted `{name}`; `elacsym ns undelete {name}` restores it during the undelete period (a day by default)"
             ));
             Ok(())
         }
-        What::Undelete { namespace, .. } => {
+        NsCommand::Undelete { namespace, .. } => {
             let name = NamespaceName::parse(namespace)?;
             let path = format!("/v1/namespaces/{name}/undelete");
             client.ask("POST", &path, None).await?;
-            print(&format!("`{name}` is back"));
+            print(&format!("restored `{name}`"));
             Ok(())
         }
     }
@@ -155,7 +155,7 @@ async fn search(client: &Client, name: &NamespaceName, args: &QueryArgs) -> Resu
             match ranks.as_slice() {
                 [] => {
                     return Err(Error::invalid(format!(
-                        "no attribute of `{name}` is searched by words: declare one with `full_text_search`"
+                        "no attribute of `{name}` has full-text search: enable it with `full_text_search`"
                     )));
                 }
                 [one] => one.clone(),

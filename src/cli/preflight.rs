@@ -53,7 +53,7 @@ pub(super) async fn check(parts: &mut Parts, storage: &StorageSettings) -> Resul
     let is_certified = is_in_use && !bucket.get(&certificate).await?.is_missing();
     let checked = match is_certified {
         true => check_put_if_absent(parts, &certificate).await,
-        false => check_laws(parts).await,
+        false => check_conformance(parts).await,
     };
     // Outages are transient, so an uncertified store fails this start and is checked on the next.
     let may_serve = |error: &Error| match error.code() {
@@ -65,7 +65,7 @@ pub(super) async fn check(parts: &mut Parts, storage: &StorageSettings) -> Resul
         Err(error) if may_serve(&error) => {
             tracing::warn!(
                 error = error.message(),
-                "store was not checked; it is checked once it takes writes"
+                "store was not checked; it will be checked once it accepts writes"
             );
             let probe_key = path::probe(parts.entropy.next_u128());
             parts.bucket = Arc::new(Gate::new(
@@ -111,7 +111,7 @@ pub(super) fn check_file_system(parts: &Parts, storage: &StorageSettings) -> Res
 }
 
 /// Runs all conformance checks. Errors: `Unavailable` naming the store and the failed first write or check.
-pub(super) async fn check_laws(parts: &Parts) -> Result<()> {
+pub(super) async fn check_conformance(parts: &Parts) -> Result<()> {
     let (bucket, entropy) = (&*parts.bucket, &*parts.entropy);
     write(parts, || async {
         probe(
@@ -158,14 +158,14 @@ where
         };
         left -= 1;
         if left == 0
-            || !error.may_pass()
+            || !error.is_transient()
             || !parts
                 .bucket
                 .back_off(&mut attempts, error.retry_after_ms())
                 .await
         {
-            let message = format!("store {} takes no writes: {error}", parts.location);
-            return Err(match error.may_pass() {
+            let message = format!("store {} does not accept writes: {error}", parts.location);
+            return Err(match error.is_transient() {
                 true => Error::unavailable(message),
                 false => Error::new(ErrorKind::Unavailable, "store_unavailable", message),
             });

@@ -121,10 +121,7 @@ async fn sweep(url: String) {
             );
         }
         Ok(_) => {}
-        Err(error) => tracing::warn!(
-            error = error.chain(),
-            "unfinished files were not looked for"
-        ),
+        Err(error) => tracing::warn!(error = error.chain(), "cannot scan for unfinished files"),
     }
 }
 

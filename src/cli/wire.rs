@@ -5,10 +5,10 @@ use std::sync::Arc;
 use crate::config::{AUTO, Secret, Settings};
 use crate::error::{Error, ErrorKind, Result};
 use crate::runtime::{OsEntropy, SystemClock};
-use crate::store::hedge::Hedging;
-use crate::store::instrument::{Instrumented, StoreMetrics};
-use crate::store::retry::{RetryPolicy, Retrying};
-use crate::store::{Bucket, StoreKind, StoreOptions, count::Counting, open};
+use crate::store::hedge::HedgeLayer;
+use crate::store::instrument::{StoreMetrics, TelemetryLayer};
+use crate::store::retry::{RetryLayer, RetryPolicy};
+use crate::store::{Bucket, StoreKind, StoreOptions, count::CountingLayer, open};
 use crate::telemetry::Metrics;
 use crate::types::{Clock, Entropy};
 use crate::vector::kernel;
@@ -46,7 +46,7 @@ pub(super) async fn parts(settings: &Settings) -> Result<Parts> {
     let backend = open(&storage.url, &options).await?;
     let location = open::location(backend.url(), &options);
     let store_metrics = StoreMetrics::register(metrics.registry())?;
-    let seen = Arc::new(Instrumented::new(
+    let seen = Arc::new(TelemetryLayer::new(
         backend,
         store_metrics,
         Arc::clone(&clock),
@@ -57,12 +57,12 @@ pub(super) async fn parts(settings: &Settings) -> Result<Parts> {
         ..RetryPolicy::default()
     };
     let seen: Arc<dyn Bucket> = match seen.kind() {
-        StoreKind::Http => Arc::new(Hedging::new(seen, Arc::clone(&clock))),
+        StoreKind::Http => Arc::new(HedgeLayer::new(seen, Arc::clone(&clock))),
         StoreKind::Local | StoreKind::Memory => seen,
     };
-    let retrying = Retrying::new(seen, policy, Arc::clone(&clock), Arc::clone(&entropy));
+    let retrying = RetryLayer::new(seen, policy, Arc::clone(&clock), Arc::clone(&entropy));
     Ok(Parts {
-        bucket: Arc::new(Counting::new(Arc::new(retrying))),
+        bucket: Arc::new(CountingLayer::new(Arc::new(retrying))),
         location,
         clock,
         entropy,
@@ -83,7 +83,7 @@ fn options(settings: &Settings) -> StoreOptions {
             .map(str::to_owned),
         allow_http: storage.allow_http,
         request_timeout_ms: storage.request_timeout_ms,
-        // `Retrying` handles retries instead, so that the metrics see each attempt.
+        // `RetryLayer` handles retries instead, so that the metrics see each attempt.
         retries_max: 0,
         environment: settings.environment.clone(),
         instance_metadata: storage.instance_metadata,

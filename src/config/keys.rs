@@ -1,7 +1,7 @@
 //! The key table that the file, the environment and flags are checked against.
 
 use super::Settings;
-use super::source::Given;
+use super::source::RawValue;
 use super::values::Value;
 
 /// A configuration key.
@@ -9,7 +9,7 @@ pub(super) struct Key {
     /// `section.key`.
     pub(super) name: &'static str,
     /// Sets the field. Errors: a type mismatch.
-    pub(super) set: fn(&mut Settings, &Given) -> Result<(), Mismatch>,
+    pub(super) set: fn(&mut Settings, &RawValue) -> Result<(), Mismatch>,
 }
 
 /// A value of the wrong type.
@@ -18,7 +18,7 @@ pub(super) struct Mismatch {
     pub(super) found: String,
 }
 
-fn assign<T: Value>(field: &mut T, given: &Given) -> Result<(), Mismatch> {
+fn assign<T: Value>(field: &mut T, given: &RawValue) -> Result<(), Mismatch> {
     *field = T::read(given).ok_or_else(|| Mismatch {
         expected: T::EXPECTED,
         found: given.describe(T::SHOWN),

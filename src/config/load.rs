@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::io::Read;
 use std::path::Path;
 
-use super::source::{Assignment, Given, Place};
+use super::source::{Assignment, Origin, RawValue};
 use super::{LogSettings, Settings, keys, source, validate};
 use crate::error::{Error, ErrorKind, Result};
 
@@ -74,7 +74,7 @@ pub fn resolve(
 /// Whether the assignment overrides `RUST_LOG`. A default value in a file does not, since the sample file lists every key.
 fn sets_level(assignment: &Assignment) -> bool {
     let is_default = assignment.given.text() == Some(LogSettings::default().level.as_str());
-    let in_file = matches!(assignment.place, Place::File { .. });
+    let in_file = matches!(assignment.place, Origin::File { .. });
     assignment.name == "log.level" && !(in_file && is_default)
 }
 
@@ -94,10 +94,10 @@ fn apply(settings: &mut Settings, assignment: &Assignment) -> Result<(), String>
 
 fn unknown(assignment: &Assignment) -> String {
     let nearest = match &assignment.place {
-        Place::Environment { variable } => keys::nearest(variable, source::variable_of),
-        Place::File { .. } | Place::Flag => keys::nearest(&assignment.name, str::to_owned),
+        Origin::Environment { variable } => keys::nearest(variable, source::variable_of),
+        Origin::File { .. } | Origin::Flag => keys::nearest(&assignment.name, str::to_owned),
     };
-    let is_nested = assignment.given == Given::Other("table") && assignment.name.contains('.');
+    let is_nested = assignment.given == RawValue::Other("table") && assignment.name.contains('.');
     let hint = if is_nested {
         " (sections do not nest)"
     } else {
@@ -112,12 +112,12 @@ fn unknown(assignment: &Assignment) -> String {
 fn named(assignment: &Assignment) -> String {
     let name = assignment.name.chars().take(100).collect::<String>();
     match &assignment.place {
-        Place::File { path, line } => format!("key `{name}` in file `{path}` line {line}"),
-        Place::Environment { variable } => {
+        Origin::File { path, line } => format!("key `{name}` in file `{path}` line {line}"),
+        Origin::Environment { variable } => {
             let variable = variable.chars().take(100).collect::<String>();
             format!("environment variable `{variable}`")
         }
-        Place::Flag => format!("key `{name}` on the command line"),
+        Origin::Flag => format!("key `{name}` on the command line"),
     }
 }
 

@@ -7,7 +7,7 @@ use toml::de::{DeTable, DeValue};
 
 /// A raw value from a source.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Given {
+pub(super) enum RawValue {
     /// Text from the environment or a flag; the key determines its type.
     Untyped(String),
     /// A TOML string.
@@ -27,7 +27,7 @@ pub(super) enum Given {
     Other(&'static str),
 }
 
-impl Given {
+impl RawValue {
     /// Returns the value if it is text.
     pub(super) fn text(&self) -> Option<&str> {
         match self {
@@ -59,14 +59,14 @@ pub(super) struct Assignment {
     /// `section.key`, possibly unknown.
     pub(super) name: String,
     /// The origin, for messages.
-    pub(super) place: Place,
+    pub(super) place: Origin,
     /// The value.
-    pub(super) given: Given,
+    pub(super) given: RawValue,
 }
 
 /// The origin of an assignment.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Place {
+pub(super) enum Origin {
     /// A line of the file, counted from 1.
     File { path: String, line: usize },
     /// An environment variable.
@@ -130,14 +130,14 @@ pub(super) fn from_environment(
             let spelt_right = variable_of(&dotted) == variable;
             let given = value
                 .into_string()
-                .map_or(Given::Other("text that is not UTF-8"), Given::Untyped);
+                .map_or(RawValue::Other("text that is not UTF-8"), RawValue::Untyped);
             Some(Assignment {
                 name: if spelt_right {
                     dotted
                 } else {
                     variable.clone()
                 },
-                place: Place::Environment { variable },
+                place: Origin::Environment { variable },
                 given,
             })
         })
@@ -150,8 +150,8 @@ pub(super) fn from_environment(
 pub(super) fn from_flags(flags: &[(String, String)]) -> Vec<Assignment> {
     let assignment = |(name, value): &(String, String)| Assignment {
         name: name.clone(),
-        place: Place::Flag,
-        given: Given::Untyped(value.clone()),
+        place: Origin::Flag,
+        given: RawValue::Untyped(value.clone()),
     };
     flags.iter().map(assignment).collect()
 }
@@ -205,33 +205,33 @@ fn assignment<T>(
 ) -> Assignment {
     Assignment {
         name,
-        place: Place::File {
+        place: Origin::File {
             path: path.to_owned(),
             line: line_of(text, key.span().start),
         },
-        given: given_of(value.get_ref()),
+        given: raw_value_of(value.get_ref()),
     }
 }
 
-fn given_of(value: &DeValue<'_>) -> Given {
+fn raw_value_of(value: &DeValue<'_>) -> RawValue {
     match value {
-        DeValue::String(text) => Given::Text(text.to_string()),
-        DeValue::Integer(integer) => Given::Integer {
+        DeValue::String(text) => RawValue::Text(text.to_string()),
+        DeValue::Integer(integer) => RawValue::Integer {
             digits: integer.as_str().to_owned(),
             radix: integer.radix(),
         },
-        DeValue::Boolean(value) => Given::Boolean(*value),
+        DeValue::Boolean(value) => RawValue::Boolean(*value),
         DeValue::Array(items) => items
             .iter()
             .map(|item| item.get_ref().as_str().map(str::to_owned))
             .collect::<Option<Vec<_>>>()
             .map_or(
-                Given::Other("list of other things than strings"),
-                Given::List,
+                RawValue::Other("list with non-string items"),
+                RawValue::List,
             ),
-        DeValue::Float(_) => Given::Other("number with a fraction"),
-        DeValue::Datetime(_) => Given::Other("date"),
-        DeValue::Table(_) => Given::Other("table"),
+        DeValue::Float(_) => RawValue::Other("number with a fraction"),
+        DeValue::Datetime(_) => RawValue::Other("date"),
+        DeValue::Table(_) => RawValue::Other("table"),
     }
 }
 

@@ -309,7 +309,7 @@ fn rules_between_keys_are_checked() {
         ),
         (
             "[server]\nmax_inflight_body_bytes = 1",
-            "no room for one body",
+            "too small for one body",
         ),
         (
             "[server]\nrequest_timeout_ms = 0",
@@ -319,15 +319,15 @@ fn rules_between_keys_are_checked() {
             "[storage]\nurl = \"s3://id:key@bucket\"",
             "holds credentials",
         ),
-        ("[storage]\naccess_key_id = \"id\"", "belong together"),
+        ("[storage]\naccess_key_id = \"id\"", "must be set together"),
         (
             "[storage]\nendpoint = \"http://127.0.0.1:9000\"",
             "not encrypted",
         ),
-        ("[storage]\nendpoint = \"127.0.0.1:9000\"", "is no URL"),
+        ("[storage]\nendpoint = \"127.0.0.1:9000\"", "is not a URL"),
         ("[wal]\nformat_level = 4", "expected 2 or 3, found 4"),
         ("[tail]\nslow_bytes = 268435457", "above `tail.max_bytes`"),
-        ("[tail]\nnode_bytes = 1", "no room for one full tail"),
+        ("[tail]\nnode_bytes = 1", "too small for one full tail"),
         ("[cache]\nmemory_bytes = 1", "0 or at least 16777216"),
         ("[cache]\ndisk_bytes = 1", "at least 536870912"),
         ("[compute]\nthreads = 5000", "0 to 4096"),
@@ -341,7 +341,7 @@ fn rules_between_keys_are_checked() {
     let two_rules = "[storage]\naccess_key_id = \"id\"\n[compute]\nthreads = 5000";
     refused(
         from_file(two_rules),
-        &["2 problems", "belong together", "0 to 4096"],
+        &["2 problems", "must be set together", "0 to 4096"],
     );
 }
 
@@ -373,7 +373,7 @@ fn tail_of_node_is_a_quarter_of_memory_but_fits_one_tail() {
 }
 
 #[test]
-fn cache_of_node_is_a_quarter_of_memory_but_neither_tiny_nor_large_unasked() {
+fn cache_defaults_to_half_of_memory_with_a_minimum() {
     let cache = CacheSettings::default();
     assert_eq!(cache.memory_bytes_of(512 << 20), 256 << 20);
     assert_eq!(cache.memory_bytes_of(16 << 30), 8 << 30);

@@ -112,7 +112,7 @@ fn check_bodies(server: &ServerSettings, found: &mut Vec<String>) {
     }
     if server.max_inflight_body_bytes < server.max_body_bytes {
         found.push(format!(
-            "`server.max_inflight_body_bytes` has no room for one body: expected at least \
+            "`server.max_inflight_body_bytes` is too small for one body: expected at least \
              `server.max_body_bytes` = {}, found {}",
             server.max_body_bytes, server.max_inflight_body_bytes
         ));
@@ -134,7 +134,7 @@ fn check_storage(storage: &StorageSettings, found: &mut Vec<String>) {
     }
     if storage.access_key_id.is_some() != storage.secret_access_key.is_some() {
         found.push(
-            "`storage.access_key_id` and `storage.secret_access_key` belong together: found one of them"
+            "`storage.access_key_id` and `storage.secret_access_key` must be set together: found only one"
                 .to_owned(),
         );
     }
@@ -148,7 +148,7 @@ fn check_storage(storage: &StorageSettings, found: &mut Vec<String>) {
         );
     } else if !endpoint.starts_with("http://") && !endpoint.starts_with("https://") {
         found.push(
-            "`storage.endpoint` is no URL: expected `https://HOST` or `http://HOST`".to_owned(),
+            "`storage.endpoint` is not a URL: expected `https://HOST` or `http://HOST`".to_owned(),
         );
     }
 }
@@ -162,7 +162,7 @@ fn check_tail(tail: &TailSettings, found: &mut Vec<String>) {
     }
     if tail.node_bytes != 0 && tail.node_bytes < tail.max_bytes {
         found.push(format!(
-            "`tail.node_bytes` has no room for one full tail: expected 0 or at least \
+            "`tail.node_bytes` is too small for one full tail: expected 0 or at least \
              `tail.max_bytes` = {}, found {}",
             tail.max_bytes, tail.node_bytes
         ));

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use serde::{Serialize, Serializer};
 
-use super::source::Given;
+use super::source::RawValue;
 
 /// The log output format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize)]
@@ -125,12 +125,12 @@ pub(super) trait Value: Sized {
     /// Whether an error may show the value that was found.
     const SHOWN: bool = true;
     /// Parses a value; `None` on a mismatch.
-    fn read(given: &Given) -> Option<Self>;
+    fn read(given: &RawValue) -> Option<Self>;
 }
 
 impl Value for String {
     const EXPECTED: &'static str = "text";
-    fn read(given: &Given) -> Option<Self> {
+    fn read(given: &RawValue) -> Option<Self> {
         given
             .text()
             .filter(|text| !text.is_empty())
@@ -140,11 +140,14 @@ impl Value for String {
 
 impl Value for bool {
     const EXPECTED: &'static str = "true or false";
-    fn read(given: &Given) -> Option<Self> {
+    fn read(given: &RawValue) -> Option<Self> {
         match given {
-            Given::Boolean(value) => Some(*value),
-            Given::Untyped(word) => word.parse().ok(),
-            Given::Text(_) | Given::Integer { .. } | Given::List(_) | Given::Other(_) => None,
+            RawValue::Boolean(value) => Some(*value),
+            RawValue::Untyped(word) => word.parse().ok(),
+            RawValue::Text(_)
+            | RawValue::Integer { .. }
+            | RawValue::List(_)
+            | RawValue::Other(_) => None,
         }
     }
 }
@@ -153,11 +156,11 @@ macro_rules! whole_number {
     ($($number:ty),*) => {$(
         impl Value for $number {
             const EXPECTED: &'static str = "a whole number";
-            fn read(given: &Given) -> Option<Self> {
+            fn read(given: &RawValue) -> Option<Self> {
                 match given {
-                    Given::Integer { digits, radix } => <$number>::from_str_radix(digits, *radix).ok(),
-                    Given::Untyped(word) => word.parse().ok(),
-                    Given::Text(_) | Given::Boolean(_) | Given::List(_) | Given::Other(_) => None,
+                    RawValue::Integer { digits, radix } => <$number>::from_str_radix(digits, *radix).ok(),
+                    RawValue::Untyped(word) => word.parse().ok(),
+                    RawValue::Text(_) | RawValue::Boolean(_) | RawValue::List(_) | RawValue::Other(_) => None,
                 }
             }
         }
@@ -167,14 +170,14 @@ whole_number!(u16, u32, u64, usize);
 
 impl Value for SocketAddr {
     const EXPECTED: &'static str = "an IP address and port such as `127.0.0.1:3000`";
-    fn read(given: &Given) -> Option<Self> {
+    fn read(given: &RawValue) -> Option<Self> {
         given.text()?.parse().ok()
     }
 }
 
 impl Value for LogFormat {
     const EXPECTED: &'static str = "`text` or `json`";
-    fn read(given: &Given) -> Option<Self> {
+    fn read(given: &RawValue) -> Option<Self> {
         match given.text()? {
             "text" => Some(Self::Text),
             "json" => Some(Self::Json),
@@ -185,7 +188,7 @@ impl Value for LogFormat {
 
 impl Value for Freshness {
     const EXPECTED: &'static str = "`auto` or `always_check`";
-    fn read(given: &Given) -> Option<Self> {
+    fn read(given: &RawValue) -> Option<Self> {
         match given.text()? {
             "auto" => Some(Self::Auto),
             "always_check" => Some(Self::AlwaysCheck),
@@ -197,7 +200,7 @@ impl Value for Freshness {
 /// An empty string means unset: Compose passes unset variables as empty strings.
 impl Value for Option<String> {
     const EXPECTED: &'static str = String::EXPECTED;
-    fn read(given: &Given) -> Option<Self> {
+    fn read(given: &RawValue) -> Option<Self> {
         let text = given.text()?;
         Some((!text.is_empty()).then(|| text.to_owned()))
     }
@@ -206,7 +209,7 @@ impl Value for Option<String> {
 impl Value for Option<Secret> {
     const EXPECTED: &'static str = String::EXPECTED;
     const SHOWN: bool = false;
-    fn read(given: &Given) -> Option<Self> {
+    fn read(given: &RawValue) -> Option<Self> {
         Some(Option::<String>::read(given)?.map(Secret))
     }
 }
@@ -216,12 +219,15 @@ impl Value for Vec<KeyDigest> {
     const EXPECTED: &'static str =
         "a list of `[name:]digest`, each digest the 64 hex digits of a SHA-256";
     const SHOWN: bool = false;
-    fn read(given: &Given) -> Option<Self> {
+    fn read(given: &RawValue) -> Option<Self> {
         match given {
-            Given::List(items) => items.iter().map(|item| KeyDigest::parse(item)).collect(),
-            Given::Untyped(words) if words.trim().is_empty() => Some(Vec::new()),
-            Given::Untyped(words) => words.split(',').map(KeyDigest::parse).collect(),
-            Given::Text(_) | Given::Integer { .. } | Given::Boolean(_) | Given::Other(_) => None,
+            RawValue::List(items) => items.iter().map(|item| KeyDigest::parse(item)).collect(),
+            RawValue::Untyped(words) if words.trim().is_empty() => Some(Vec::new()),
+            RawValue::Untyped(words) => words.split(',').map(KeyDigest::parse).collect(),
+            RawValue::Text(_)
+            | RawValue::Integer { .. }
+            | RawValue::Boolean(_)
+            | RawValue::Other(_) => None,
         }
     }
 }

@@ -9,11 +9,11 @@ use crate::types::{AttributeType, ScalarType, Timestamp};
 
 /// The attributes whose values are coerced, and their declared types.
 #[derive(Debug, Default)]
-pub struct Declared {
+pub struct TypeCoercion {
     kinds: BTreeMap<String, ScalarType>,
 }
 
-impl Declared {
+impl TypeCoercion {
     /// Selects the numeric and datetime attributes of a namespace.
     pub fn new(types: &BTreeMap<String, AttributeType>) -> Self {
         let kinds = types.iter().filter_map(|(name, kind)| match kind {
@@ -91,7 +91,7 @@ mod tests {
             id: RawValue::Int(1),
             attributes: vec![(Arc::from("a"), value)],
         }];
-        Declared::new(&types).apply(&mut documents);
+        TypeCoercion::new(&types).apply(&mut documents);
         documents[0].attributes.remove(0).1
     }
 

@@ -2,12 +2,12 @@
 
 use std::ops::Range;
 
-use super::Waiting;
+use super::PieceBuffer;
 use crate::error::Result;
 
 /// The unparsed documents of a piece.
 #[derive(Debug, Default)]
-pub struct Texts {
+pub struct RawDocuments {
     /// All documents as one JSON array.
     pub list: Vec<u8>,
     /// Byte range of each document in `list`.
@@ -19,7 +19,7 @@ pub struct Texts {
 /// Splits JSON text at document boundaries without parsing it.
 #[derive(Debug, Default)]
 pub struct Splitter {
-    waiting: Waiting,
+    waiting: PieceBuffer,
     form: Option<Form>,
     /// Lines consumed so far.
     lines: u64,
@@ -41,7 +41,7 @@ impl Splitter {
     }
 
     /// Returns the next piece; `is_over` marks the end of input. Errors: `InvalidRequest` for an oversized document.
-    pub fn piece(&mut self, is_over: bool) -> Result<Option<Texts>> {
+    pub fn piece(&mut self, is_over: bool) -> Result<Option<RawDocuments>> {
         let (form, mut places) = (&mut self.form, Vec::new());
         let cut = self.waiting.cut(is_over, |text, is_rest| {
             let form = *form.get_or_insert_with(|| form_of(text));
@@ -64,9 +64,9 @@ impl Splitter {
         if self.form == Some(Form::Lines) {
             places = lines(&text);
         }
-        let mut texts = Texts {
+        let mut texts = RawDocuments {
             list: Vec::with_capacity(text.len() + 2),
-            ..Texts::default()
+            ..RawDocuments::default()
         };
         let (mut seen, mut line) = (0, self.lines + 1);
         texts.list.push(b'[');

@@ -117,13 +117,13 @@ fn shown(text: &str) -> String {
 
 /// Buffered text that has not been cut into pieces yet.
 #[derive(Debug)]
-struct Waiting {
+struct PieceBuffer {
     text: Vec<u8>,
     /// Bytes to scan for a boundary. Exceeds the piece size only if a single document does.
     window: usize,
 }
 
-impl Default for Waiting {
+impl Default for PieceBuffer {
     fn default() -> Self {
         Self {
             text: Vec::new(),
@@ -132,7 +132,7 @@ impl Default for Waiting {
     }
 }
 
-impl Waiting {
+impl PieceBuffer {
     /// Splits off the next piece; `None` if more input is needed or none is left. `end_of` receives the text and an end-of-file
     /// flag, and returns the end of the last complete document, or 0.
     ///

@@ -23,7 +23,7 @@ const VECTOR: &str = "vector";
 
 /// Statistics on the values of an attribute.
 #[derive(Debug, Default)]
-struct Seen {
+struct ValueStats {
     n_values: usize,
     n_floats: usize,
     n_integers: usize,
@@ -67,11 +67,11 @@ pub fn plan(
     told.id_kind = asked.id_kind;
     told.attributes.extend(asked.attributes.clone());
     told.drops.clone_from(&asked.drops);
-    let mut seen: BTreeMap<Arc<str>, Seen> = BTreeMap::new();
+    let mut seen: BTreeMap<Arc<str>, ValueStats> = BTreeMap::new();
     for (name, value) in documents.iter().flat_map(|document| &document.attributes) {
         if !known.contains_key(&**name) && *value != RawValue::Null {
             if !seen.contains_key(name) {
-                seen.insert(Arc::clone(name), Seen::default());
+                seen.insert(Arc::clone(name), ValueStats::default());
             }
             if let Some(seen) = seen.get_mut(name) {
                 seen.see(value);
@@ -105,7 +105,8 @@ pub fn plan(
                     .push(format!("`{name}` is a vector of {dims} dimensions"));
             }
             if spec.full_text.is_some() {
-                plan.notes.push(format!("`{name}` is searched by words"));
+                plan.notes
+                    .push(format!("`{name}` is indexed for full-text search"));
             }
             plan.schema.attributes.insert(name.to_string(), spec);
         }
@@ -113,7 +114,7 @@ pub fn plan(
     plan
 }
 
-impl Seen {
+impl ValueStats {
     fn see(&mut self, value: &RawValue) {
         self.n_values += 1;
         match value {
@@ -150,7 +151,7 @@ impl Seen {
         match self.first.as_ref()? {
             RawValue::String(first) if self.n_text_numbers == self.n_values => Some(format!(
                 "`{name}` is text, though all its values are numbers (`{}`): declare it as `float` or `int` (`schema`) to \
-                 filter and sort by their size",
+                 filter and sort numerically",
                 shown(first)
             )),
             first if self.n_number_dates == self.n_values => {

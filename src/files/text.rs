@@ -15,7 +15,7 @@ const SAMPLE_BYTES: usize = 64 << 10;
 /// Streaming decoder for a text file.
 #[derive(Debug, Default)]
 pub struct Text {
-    encoding: Known,
+    encoding: EncodingState,
     /// An incomplete character, or the first bytes of the file.
     held: Vec<u8>,
     lines: u64,
@@ -23,7 +23,7 @@ pub struct Text {
 }
 
 #[derive(Default)]
-enum Known {
+enum EncodingState {
     /// No input yet.
     #[default]
     Nothing,
@@ -33,7 +33,7 @@ enum Known {
     Other(Decoder),
 }
 
-impl fmt::Debug for Known {
+impl fmt::Debug for EncodingState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Nothing => "nothing",
@@ -52,7 +52,7 @@ impl Text {
             ))
         })?;
         Ok(Self {
-            encoding: Known::Other(encoding.new_decoder_with_bom_removal()),
+            encoding: EncodingState::Other(encoding.new_decoder_with_bom_removal()),
             is_told: true,
             ..Self::default()
         })
@@ -61,8 +61,8 @@ impl Text {
     /// The detected encoding, unless it is UTF-8.
     pub fn guessed(&self) -> Option<&'static str> {
         match &self.encoding {
-            Known::Other(decoder) if !self.is_told => Some(decoder.encoding().name()),
-            Known::Other(_) | Known::Nothing | Known::Utf8 { .. } => None,
+            EncodingState::Other(decoder) if !self.is_told => Some(decoder.encoding().name()),
+            EncodingState::Other(_) | EncodingState::Nothing | EncodingState::Utf8 { .. } => None,
         }
     }
 
@@ -70,16 +70,17 @@ impl Text {
     ///
     /// Errors: `InvalidRequest` naming the invalid byte and its line.
     pub fn push(&mut self, bytes: &[u8], is_last: bool, out: &mut Vec<u8>) -> Result<()> {
-        if self.held.is_empty() && !matches!(self.encoding, Known::Nothing) {
+        if self.held.is_empty() && !matches!(self.encoding, EncodingState::Nothing) {
             return self.decode(bytes, is_last, out);
         }
         self.held.extend_from_slice(bytes);
-        if matches!(self.encoding, Known::Nothing) {
+        if matches!(self.encoding, EncodingState::Nothing) {
             if self.held.len() < MARK_BYTES && !is_last {
                 return Ok(());
             }
             self.encoding = recognize(&self.held)?;
-            if matches!(self.encoding, Known::Utf8 { .. }) && self.held.starts_with(b"\xef\xbb\xbf")
+            if matches!(self.encoding, EncodingState::Utf8 { .. })
+                && self.held.starts_with(b"\xef\xbb\xbf")
             {
                 self.held.drain(..3);
             }
@@ -90,9 +91,9 @@ impl Text {
 
     fn decode(&mut self, bytes: &[u8], is_last: bool, out: &mut Vec<u8>) -> Result<()> {
         let is_sure = match &mut self.encoding {
-            Known::Other(decoder) => return convert(decoder, bytes, is_last, out),
-            Known::Utf8 { is_sure } => is_sure,
-            Known::Nothing => return Ok(()),
+            EncodingState::Other(decoder) => return convert(decoder, bytes, is_last, out),
+            EncodingState::Utf8 { is_sure } => is_sure,
+            EncodingState::Nothing => return Ok(()),
         };
         let Err(error) = std::str::from_utf8(bytes) else {
             *is_sure |= !bytes.is_ascii();
@@ -110,7 +111,7 @@ impl Text {
         }
         if *is_sure || !is_western(rest) {
             return Err(Error::invalid(format!(
-                "line {}: byte 0x{:02x} belongs to no character of UTF-8: the file is damaged, or its encoding must be told \
+                "line {}: byte 0x{:02x} is not valid UTF-8: the file is corrupt, or its encoding must be specified \
                  (`encoding`, such as windows-1251, gbk or shift_jis)",
                 self.lines + 1,
                 rest.first().copied().unwrap_or_default()
@@ -119,7 +120,7 @@ impl Text {
         // Only ASCII so far, so assume Windows-1252.
         let mut decoder = WINDOWS_1252.new_decoder_without_bom_handling();
         convert(&mut decoder, rest, is_last, out)?;
-        self.encoding = Known::Other(decoder);
+        self.encoding = EncodingState::Other(decoder);
         Ok(())
     }
 }
@@ -136,7 +137,7 @@ fn is_western(text: &[u8]) -> bool {
 }
 
 /// Detects UTF-16 from a byte order mark or the zero byte in the first character.
-fn recognize(start: &[u8]) -> Result<Known> {
+fn recognize(start: &[u8]) -> Result<EncodingState> {
     let name = match start {
         [0xff, 0xfe, 0, 0, ..]
         | [0, 0, 0xfe, 0xff, ..]
@@ -148,11 +149,13 @@ fn recognize(start: &[u8]) -> Result<Known> {
         }
         [0xff, 0xfe, ..] | [1..=0xff, 0, ..] => "utf-16le",
         [0xfe, 0xff, ..] | [0, 1..=0xff, ..] => "utf-16be",
-        _ => return Ok(Known::Utf8 { is_sure: false }),
+        _ => return Ok(EncodingState::Utf8 { is_sure: false }),
     };
     let encoding = Encoding::for_label(name.as_bytes());
-    let encoding = encoding.ok_or_else(|| Error::internal("an encoding has lost its name"))?;
-    Ok(Known::Other(encoding.new_decoder_with_bom_removal()))
+    let encoding = encoding.ok_or_else(|| Error::internal("unknown encoding label"))?;
+    Ok(EncodingState::Other(
+        encoding.new_decoder_with_bom_removal(),
+    ))
 }
 
 fn convert(decoder: &mut Decoder, bytes: &[u8], is_last: bool, out: &mut Vec<u8>) -> Result<()> {
@@ -165,7 +168,7 @@ fn convert(decoder: &mut Decoder, bytes: &[u8], is_last: bool, out: &mut Vec<u8>
     match has_errors {
         false => Ok(()),
         true => Err(Error::invalid(format!(
-            "the text is not {}: tell its encoding (`encoding`), or save it as UTF-8",
+            "the text is not {}: specify its encoding (`encoding`), or save it as UTF-8",
             decoder.encoding().name()
         ))),
     }

@@ -81,7 +81,7 @@ impl Vectors {
             return match self.waiting.len() {
                 0 => Ok(None),
                 found => Err(Error::invalid(format!(
-                    "the file breaks off in vector {}: expected {row_bytes} bytes, found {found}",
+                    "the file is truncated at vector {}: expected {row_bytes} bytes, found {found}",
                     self.rows
                 ))),
             };
@@ -181,7 +181,7 @@ fn npy(header: &str) -> Result<Form> {
         "<f8" => Number::F64,
         found => {
             return Err(Error::invalid(format!(
-                "numbers of the .npy file: expected float16, float32 or float64, found `{found}`: convert them with `astype`"
+                "dtype of the .npy file: expected float16, float32 or float64, found `{found}`: convert them with `astype`"
             )));
         }
     };
@@ -199,7 +199,7 @@ fn npy(header: &str) -> Result<Form> {
             prefix: 0,
         }),
         _ => Err(Error::invalid(format!(
-            "shape of the .npy file: expected two axes, row by row, found {shape:?}: save `numpy.ascontiguousarray(...)`"
+            "shape of the .npy file: expected two axes in row-major order, found {shape:?}: save `numpy.ascontiguousarray(...)`"
         ))),
     }
 }
@@ -276,7 +276,7 @@ mod tests {
             (npy_file("<f4", "(4,)", &f32s), "two axes"),
             (
                 npy_file("<f4", "(2, 2)", &f32s[..10]),
-                "breaks off in vector 1",
+                "truncated at vector 1",
             ),
             (b"id,name\n1,x\n".to_vec(), ".npy or .fvecs"),
         ] {

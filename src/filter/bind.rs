@@ -8,7 +8,7 @@ use super::pattern::{Pattern, Syntax};
 use super::tokens::TokenTest;
 use crate::error::{Error, Result};
 use crate::rows::raw;
-use crate::text::{self, NoQuery};
+use crate::text::{self, TextQueryError};
 use crate::types::document::RawValue;
 use crate::types::filter::{CompareOp, Filter, ListOp, PatternOp, TokenOp};
 use crate::types::{
@@ -355,8 +355,10 @@ impl<'a> Leaf<'a> {
         let analysis = text.analysis;
         let asked = match text::parse(&analysis, value, last_as_prefix) {
             Ok(asked) => asked,
-            Err(NoQuery::Type(expected)) => return Err(self.mismatch(expected, &shown(value))),
-            Err(NoQuery::Length(length)) => {
+            Err(TextQueryError::Type(expected)) => {
+                return Err(self.mismatch(expected, &shown(value)));
+            }
+            Err(TextQueryError::Length(length)) => {
                 let most = limits::TEXT_QUERY_CHARS_MAX;
                 let text = format!(
                     "{} takes at most {most} characters, found {length}",
@@ -398,7 +400,7 @@ impl<'a> Leaf<'a> {
         match reached.map(|(_, edits)| *edits).max() {
             // The query is shorter than every `min_query_chars`.
             None => Ok(BoundFilter::Constant(false)),
-            Some(edits) => self.matches(query, Syntax::Near { edits, fold_case }),
+            Some(edits) => self.matches(query, Syntax::Fuzzy { edits, fold_case }),
         }
     }
 

@@ -132,8 +132,8 @@ impl BoundFilter {
 
     /// Processing cost, in equivalent scanned bytes.
     pub fn weight(&self) -> u64 {
-        const BYTES_A_PART: usize = 64;
-        self.parts().saturating_mul(BYTES_A_PART) as u64
+        const BYTES_PER_PART: usize = 64;
+        self.parts().saturating_mul(BYTES_PER_PART) as u64
     }
 
     /// Collects the columns that the filter reads.

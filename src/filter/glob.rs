@@ -11,7 +11,7 @@ use crate::types::limits;
 
 /// The regular expression equivalent to a glob; must be compiled with `.` matching newlines.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Translated {
+pub struct GlobRegex {
     /// The expression.
     pub expression: String,
     /// The literal prefix of every match.
@@ -19,7 +19,7 @@ pub struct Translated {
 }
 
 /// Translates a glob. Errors: a description of the syntax error.
-pub fn translate(glob: &str) -> Result<Translated, &'static str> {
+pub fn translate(glob: &str) -> Result<GlobRegex, &'static str> {
     let mut parser = Parser {
         rest: glob.chars().peekable(),
         before: None,
@@ -200,7 +200,7 @@ fn expression(token: &Token) -> String {
 }
 
 /// Anchors the expression at both ends. A leading or trailing wildcard is dropped with its anchor, which is faster.
-fn whole(tokens: &[Token]) -> Translated {
+fn whole(tokens: &[Token]) -> GlobRegex {
     let literals = tokens.iter().map_while(|token| match token {
         Token::Literal(found) => Some(*found),
         _ => None,
@@ -219,7 +219,7 @@ fn whole(tokens: &[Token]) -> Translated {
         end = "";
     }
     let inner: String = inner.iter().map(expression).collect();
-    Translated {
+    GlobRegex {
         expression: format!("{start}{inner}{end}"),
         prefix,
     }

@@ -6,14 +6,14 @@
 pub mod bind;
 pub mod bound;
 pub mod eval;
+mod fuzzy;
 pub mod glob;
 pub mod mask;
 pub mod members;
-mod near;
 pub mod parse;
 pub mod pattern;
 pub mod prune;
-mod text;
+mod sql;
 pub mod tokens;
 
 pub use bind::bind;

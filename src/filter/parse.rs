@@ -2,7 +2,7 @@
 
 use serde_json::Value as Json;
 
-use super::text::parse_text;
+use super::sql::parse_sql;
 use crate::error::{Error, ErrorKind, Result};
 use crate::types::document::RawValue;
 use crate::types::filter::{CompareOp, Filter, ListOp, PatternOp, TokenOp};
@@ -13,7 +13,7 @@ const FUZZY_EDITS_MAX: u64 = 2;
 
 /// A leaf operator, grouped by operand type.
 #[derive(Debug, Clone, Copy)]
-enum Served {
+enum Operator {
     Compare(CompareOp),
     Membership { negated: bool },
     List(ListOp),
@@ -22,19 +22,19 @@ enum Served {
 }
 
 /// Looks up a supported operator by name.
-fn served(name: &str) -> Option<Served> {
+fn operator(name: &str) -> Option<Operator> {
     let compare = CompareOp::ALL.into_iter().find(|op| op.name() == name);
     let list = || ListOp::ALL.into_iter().find(|op| op.name() == name);
     let pattern = || PatternOp::ALL.into_iter().find(|op| op.name() == name);
     let tokens = || TokenOp::ALL.into_iter().find(|op| op.name() == name);
     match name {
-        "In" => Some(Served::Membership { negated: false }),
-        "NotIn" => Some(Served::Membership { negated: true }),
+        "In" => Some(Operator::Membership { negated: false }),
+        "NotIn" => Some(Operator::Membership { negated: true }),
         _ => compare
-            .map(Served::Compare)
-            .or_else(|| list().map(Served::List))
-            .or_else(|| pattern().map(Served::Pattern))
-            .or_else(|| tokens().map(Served::Tokens)),
+            .map(Operator::Compare)
+            .or_else(|| list().map(Operator::List))
+            .or_else(|| pattern().map(Operator::Pattern))
+            .or_else(|| tokens().map(Operator::Tokens)),
     }
 }
 
@@ -43,10 +43,10 @@ const FUZZY: &str = "Fuzzy";
 
 /// Whether the public API has a filter operator of this name.
 pub fn is_operator(name: &str) -> bool {
-    name == FUZZY || served(name).is_some()
+    name == FUZZY || operator(name).is_some()
 }
 
-/// Parses `filters`, in array syntax or as text (see [`parse_text`]). Errors: see `parse_at`.
+/// Parses `filters`, in array syntax or as text (see [`parse_sql`]). Errors: see `parse_at`.
 pub fn parse(json: &Json) -> Result<Filter> {
     parse_at("filters", json)
 }
@@ -57,7 +57,7 @@ pub fn parse(json: &Json) -> Result<Filter> {
 /// unimplemented feature of the public API, `InvalidRequest` beyond the depth and size limits.
 pub fn parse_at(root: &str, json: &Json) -> Result<Filter> {
     if let Json::String(text) = json {
-        return parse_text(root, text);
+        return parse_sql(root, text);
     }
     let mut parser = Parser {
         path: root.to_owned(),
@@ -181,14 +181,14 @@ impl Parser {
         if op == FUZZY {
             return self.fuzzy(attribute, operands);
         }
-        let Some(served) = served(op) else {
+        let Some(operator) = operator(op) else {
             let found = format!("`{}`", op.chars().take(64).collect::<String>());
             return self.at(1, |parser| {
                 Err(parser.malformed("the name of an operator", &found))
             });
         };
-        let (operands, options) = match (served, operands) {
-            (Served::Tokens(_), [operand, options]) => {
+        let (operands, options) = match (operator, operands) {
+            (Operator::Tokens(_), [operand, options]) => {
                 (std::slice::from_ref(operand), Some(options))
             }
             _ => (operands, None),
@@ -202,14 +202,14 @@ impl Parser {
             return Err(self.malformed("[attribute, operator, value]", &found));
         };
         let attribute = attribute.to_owned();
-        self.at(2, |parser| match served {
-            Served::Tokens(op) => Ok(Filter::Tokens {
+        self.at(2, |parser| match operator {
+            Operator::Tokens(op) => Ok(Filter::Tokens {
                 attribute,
                 op,
                 value: parser.operand(operand)?,
                 last_as_prefix,
             }),
-            served => parser.test(attribute, served, operand),
+            operator => parser.test(attribute, operator, operand),
         })
     }
 
@@ -297,26 +297,26 @@ impl Parser {
         }
     }
 
-    fn test(&mut self, attribute: String, served: Served, operand: &Json) -> Result<Filter> {
-        Ok(match served {
-            Served::Compare(op) => Filter::Compare {
+    fn test(&mut self, attribute: String, operator: Operator, operand: &Json) -> Result<Filter> {
+        Ok(match operator {
+            Operator::Compare(op) => Filter::Compare {
                 attribute,
                 op,
                 value: self.operand(operand)?,
             },
-            Served::Membership { negated } => Filter::In {
+            Operator::Membership { negated } => Filter::In {
                 attribute,
                 values: self.list(operand)?,
                 negated,
             },
-            Served::List(op) => Filter::List {
+            Operator::List(op) => Filter::List {
                 attribute,
                 op,
                 value: self.operand(operand)?,
             },
             // Token operators take options and are handled in `leaf`.
-            Served::Tokens(_) => return Err(self.malformed("another operator", "one on tokens")),
-            Served::Pattern(op) => {
+            Operator::Tokens(_) => return Err(self.malformed("another operator", "one on tokens")),
+            Operator::Pattern(op) => {
                 self.count_pattern()?;
                 Filter::Pattern {
                     attribute,

@@ -2,8 +2,8 @@
 
 use regex::{Regex, RegexBuilder};
 
+use super::fuzzy::FuzzyMatcher;
 use super::glob;
-use super::near::Near;
 use crate::types::limits;
 
 /// The pattern language.
@@ -17,7 +17,7 @@ pub enum Syntax {
     /// A regular expression, matched against any substring.
     Regex,
     /// A string, fuzzily matched against any substring.
-    Near {
+    Fuzzy {
         /// Maximum edit distance.
         edits: u8,
         /// Whether matching is case-insensitive.
@@ -28,7 +28,7 @@ pub enum Syntax {
 #[derive(Debug)]
 enum Test {
     Regex(Regex),
-    Near(Near),
+    Fuzzy(FuzzyMatcher),
 }
 
 /// A compiled pattern. Matching is linear in the text and allocates nothing but a per-thread cache.
@@ -51,9 +51,9 @@ impl Pattern {
             ));
         }
         let (test, prefix) = match syntax {
-            Syntax::Near { edits, fold_case } => {
-                let near = Near::new(source, edits, fold_case);
-                (Test::Near(near), String::new())
+            Syntax::Fuzzy { edits, fold_case } => {
+                let near = FuzzyMatcher::new(source, edits, fold_case);
+                (Test::Fuzzy(near), String::new())
             }
             Syntax::Regex => (Test::Regex(build(source, false, false)?), String::new()),
             Syntax::Glob { fold_case } => {
@@ -79,7 +79,7 @@ impl Pattern {
     pub fn matches(&self, text: &str) -> bool {
         match &self.test {
             Test::Regex(regex) => regex.is_match(text),
-            Test::Near(near) => near.matches(text),
+            Test::Fuzzy(near) => near.matches(text),
         }
     }
 
@@ -104,7 +104,7 @@ fn build(expression: &str, fold_case: bool, dot_is_all: bool) -> Result<Regex, S
         .build()
         .map_err(|error| match error {
             regex::Error::CompiledTooBig(most) => {
-                format!("compiled it is larger than {most} bytes")
+                format!("compiled pattern is larger than {most} bytes")
             }
             // The message quotes the pattern over several lines; the last line has the reason.
             other => {

@@ -32,7 +32,7 @@ impl Verdict {
     }
 
     /// Combines the verdicts of two non-empty sets of rows.
-    fn beside(self, other: Self) -> Self {
+    fn combine(self, other: Self) -> Self {
         if self == other { self } else { Self::Maybe }
     }
 }
@@ -126,7 +126,7 @@ impl<'a> Range<'a> {
     /// Combines the verdicts for non-null and null rows, ignoring an empty group.
     fn judge(&self, present: Verdict, missing: Verdict) -> Verdict {
         match (self.min.is_some(), self.has_nulls) {
-            (true, true) => present.beside(missing),
+            (true, true) => present.combine(missing),
             (true, false) => present,
             (false, true) => missing,
             // No rows, or inconsistent statistics.
@@ -140,7 +140,7 @@ impl<'a> Range<'a> {
         let values = self.values.filter(|values| !values.is_empty())?;
         let mut verdicts = values.iter().map(|value| test(value).map(Verdict::of));
         let first = verdicts.next()??;
-        verdicts.try_fold(first, |all, one| Some(all.beside(one?)))
+        verdicts.try_fold(first, |all, one| Some(all.combine(one?)))
     }
 
     /// The verdict for non-null rows.

@@ -1,7 +1,7 @@
 mod glob;
 mod language;
 mod prune;
-mod text;
+mod sql;
 
 use arrow::array::RecordBatch;
 use proptest::prelude::*;

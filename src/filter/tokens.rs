@@ -1,6 +1,6 @@
 //! Token predicates on text.
 
-use crate::text::{Analyzer, Asked};
+use crate::text::{Analyzer, QueryTokens};
 use crate::types::filter::TokenOp;
 use crate::types::{Analysis, Tokenizer};
 
@@ -15,7 +15,7 @@ pub struct TokenTest {
     /// The match mode: all tokens, any token, or a phrase.
     pub op: TokenOp,
     /// The query tokens; never empty.
-    pub asked: Asked,
+    pub asked: QueryTokens,
 }
 
 /// Reusable state for matching many rows.
@@ -32,12 +32,12 @@ pub(super) struct Matcher<'a> {
 
 impl TokenTest {
     /// Whether the predicate is independent of token positions.
-    pub fn is_of_sets(&self) -> bool {
+    pub fn ignores_positions(&self) -> bool {
         self.op != TokenOp::Sequence
     }
 
     /// Whether all tokens are required rather than any.
-    pub fn wants_each(&self) -> bool {
+    pub fn requires_all(&self) -> bool {
         self.op != TokenOp::Any
     }
 
@@ -54,7 +54,7 @@ impl TokenTest {
         let tokens = self.asked.tokens.iter();
         let mut wanted: Vec<(&str, usize)> = tokens.map(|(at, token)| (&**token, *at)).collect();
         wanted.sort_unstable();
-        if self.is_of_sets() {
+        if self.ignores_positions() {
             wanted.dedup_by_key(|(token, _)| *token);
         }
         Matcher {

@@ -43,11 +43,11 @@ pub fn decode(name: &str, bytes: &[u8], n_rows: u64, count: u64) -> Result<Roari
 pub fn parse(name: &str, bytes: &[u8]) -> Result<RoaringBitmap> {
     let mut rest = bytes;
     let rows = RoaringBitmap::deserialize_from(&mut rest)
-        .map_err(|error| corrupt(name, "bitmap of deletions", "a roaring bitmap", error))?;
+        .map_err(|error| corrupt(name, "deletion bitmap", "a roaring bitmap", error))?;
     if !rest.is_empty() {
         return Err(corrupt(
             name,
-            "bitmap of deletions",
+            "deletion bitmap",
             "no more bytes",
             rest.len(),
         ));
@@ -74,7 +74,7 @@ pub fn to_text(bitmap: &[u8]) -> String {
 pub fn from_text(name: &str, text: &str) -> Result<Vec<u8>> {
     BASE64
         .decode(text)
-        .map_err(|error| corrupt(name, "bitmap of deletions", "base64", error))
+        .map_err(|error| corrupt(name, "deletion bitmap", "base64", error))
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ const SHOWN_CHARS_MAX: usize = 80;
 /// Encodes: fields in declared order, maps sorted, no white space.
 pub(super) fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>> {
     serde_json::to_vec(value)
-        .map_err(|error| Error::internal("value does not encode").with_source(error))
+        .map_err(|error| Error::internal("cannot encode value as JSON").with_source(error))
 }
 
 /// Decodes canonical JSON only. `what` names the part of the object.
@@ -26,7 +26,7 @@ pub(super) fn decode<T: Serialize + DeserializeOwned>(
     bytes: &[u8],
 ) -> Result<T> {
     let value: T = serde_json::from_slice(bytes)
-        .map_err(|error| corrupt(key, what, "one of this version", error))?;
+        .map_err(|error| corrupt(key, what, "JSON in this version's format", error))?;
     let expected = encode(&value)?;
     if expected == bytes {
         return Ok(value);
@@ -50,8 +50,8 @@ pub(super) fn decode<T: Serialize + DeserializeOwned>(
     Err(corrupt(
         key,
         what,
-        "its one encoding, each field once, in order, without white space",
-        format_args!("another from byte {at} on"),
+        "canonical JSON with each field once, in order, without white space",
+        format_args!("a difference at byte {at}"),
     ))
 }
 

@@ -24,6 +24,6 @@ pub fn decode(key: &str, seq: Option<WalSeq>, bytes: &[u8]) -> Result<State> {
         return Err(corrupt(key, "sequence", expected, state.seq));
     }
     invariant::check(&state, None)
-        .map_err(|violation| corrupt(key, "state", "one that keeps every rule", violation))?;
+        .map_err(|violation| corrupt(key, "state", "all invariants to hold", violation))?;
     Ok(state)
 }

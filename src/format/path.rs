@@ -178,7 +178,7 @@ pub fn parse_slot(id: NamespaceId, key: &str) -> Result<SlotName> {
             Some(SlotName { block, idx })
         })
         .filter(|place| slot(id, *place) == key)
-        .ok_or_else(|| Error::corrupted(format!("object `{key}` is not a slot of a log")))
+        .ok_or_else(|| Error::corrupted(format!("object `{key}` is not a log slot")))
 }
 
 /// Prefix of a namespace's log slots.
@@ -202,7 +202,7 @@ pub fn parse_floor(id: NamespaceId, key: &str) -> Result<(u64, Timestamp)> {
         .and_then(|rest| rest.split_once('-'))
         .and_then(|(block, since)| Some((block.parse().ok()?, Timestamp(since.parse().ok()?))))
         .filter(|(block, since)| floor(id, *block, *since) == key)
-        .ok_or_else(|| Error::corrupted(format!("object `{key}` is not the mark of a floor")))
+        .ok_or_else(|| Error::corrupted(format!("object `{key}` is not a log floor marker")))
 }
 
 /// Prefix of a namespace's manifests, which list newest first.
@@ -282,7 +282,7 @@ pub fn segment_index(id: NamespaceId, claim: WalSeq, n: u32) -> String {
 
 /// Parses a segment file's key into claim, segment number and file kind.
 pub fn parse_segment_file(id: NamespaceId, key: &str) -> Result<(WalSeq, u32, SegmentFile)> {
-    let strange = || Error::corrupted(format!("object `{key}` is not a file of a segment"));
+    let strange = || Error::corrupted(format!("object `{key}` is not a segment file"));
     let (stem, suffix) = key
         .strip_prefix(&segment_prefix(id))
         .and_then(|rest| rest.rsplit_once('.'))
@@ -314,7 +314,7 @@ pub fn parse_deletions(id: NamespaceId, key: &str) -> Result<(WalSeq, u32)> {
         .and_then(|rest| rest.strip_suffix(".dvs"))
         .and_then(parse_pair)
         .filter(|(claim, attempt)| deletions(id, *claim, *attempt) == key)
-        .ok_or_else(|| Error::corrupted(format!("object `{key}` holds no deletions")))
+        .ok_or_else(|| Error::corrupted(format!("object `{key}` is not a deletion bitmap")))
 }
 
 /// Prefix of the drop markers, which list oldest first.
@@ -334,11 +334,7 @@ pub fn parse_dropped(key: &str) -> Result<(Timestamp, NamespaceId)> {
             Some((Timestamp(since), NamespaceId(id)))
         })
         .filter(|(since, id)| dropped(*since, *id) == key)
-        .ok_or_else(|| {
-            Error::corrupted(format!(
-                "object `{key}` is not the mark of a dropped namespace"
-            ))
-        })
+        .ok_or_else(|| Error::corrupted(format!("object `{key}` is not a drop marker")))
 }
 
 /// Prefix of the dirty hints, which list oldest hour first.

@@ -29,7 +29,7 @@ pub struct References {
 
 /// The reachability of an object under `seg/`, `dv/` or `wal/`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Standing {
+pub enum Reachability {
     /// Referenced by a state, or part of the live log.
     Referenced,
     /// Written under an active claim, so it may still be committed.
@@ -39,7 +39,7 @@ pub enum Standing {
     /// Permanently unreferenced; only takes up space.
     Orphan,
     /// The key has a form that this version does not write.
-    Strange,
+    Unrecognized,
 }
 
 impl References {
@@ -56,7 +56,7 @@ impl References {
     fn add_segment(&mut self, named_by: &str, segment: &Segment) -> Result<()> {
         let differs = |known_by: &str, what: &str| {
             Error::corrupted(format!(
-                "object `{named_by}` names {what} of segment {} otherwise than `{known_by}`: expected the same",
+                "object `{named_by}` disagrees with `{known_by}` about {what} of segment {}",
                 segment.id
             ))
         };
@@ -87,7 +87,7 @@ impl References {
             Some(known) if known.deletions == *deletions => {}
             Some(known) => return Err(differs(&known.named_by, "the deletions")),
             None => {
-                if let crate::lsm::BitmapPlace::Stored(object) = &deletions.bitmap {
+                if let crate::lsm::BitmapLocation::Stored(object) = &deletions.bitmap {
                     self.paths.insert(object.path.clone());
                 }
                 let bitmap = Bitmap {
@@ -122,29 +122,29 @@ impl References {
 
     /// Classifies an object under `seg/`, `dv/` or `wal/`. `newest` is the newest state, read before the object was listed: a
     /// claim that had ended by then authorises no more uploads.
-    pub fn standing(&self, id: NamespaceId, newest: &State, key: &str) -> Standing {
+    pub fn reachability(&self, id: NamespaceId, newest: &State, key: &str) -> Reachability {
         if self.contains(key) {
-            return Standing::Referenced;
+            return Reachability::Referenced;
         }
         if key.starts_with(&path::wal_prefix(id)) {
             return match path::parse_slot(id, key) {
-                Ok(slot) if slot.block < newest.floor => Standing::Orphan,
-                Ok(slot) if slot >= newest.next_slot() => Standing::Newer,
-                Ok(_) => Standing::Referenced,
-                Err(_) => Standing::Strange,
+                Ok(slot) if slot.block < newest.floor => Reachability::Orphan,
+                Ok(slot) if slot >= newest.next_slot() => Reachability::Newer,
+                Ok(_) => Reachability::Referenced,
+                Err(_) => Reachability::Unrecognized,
             };
         }
         let segment = path::parse_segment_file(id, key).map(|(claim, ..)| claim);
         let Ok(claim) = segment.or_else(|_| path::parse_deletions(id, key).map(|(claim, _)| claim))
         else {
-            return Standing::Strange;
+            return Reachability::Unrecognized;
         };
         if claim > newest.seq {
-            Standing::Newer
+            Reachability::Newer
         } else if newest.claims.contains_key(&claim) {
-            Standing::Pending(claim)
+            Reachability::Pending(claim)
         } else {
-            Standing::Orphan
+            Reachability::Orphan
         }
     }
 }
@@ -163,7 +163,7 @@ mod tests {
     use super::*;
     use crate::lsm::entry::ClaimKind;
     use crate::lsm::state::Block;
-    use crate::lsm::{BitmapPlace, Rotation};
+    use crate::lsm::{BitmapLocation, Rotation};
     use crate::types::{Bound, FooterRef, Nonce, SlotName, Stats};
 
     fn id() -> NamespaceId {
@@ -226,7 +226,7 @@ mod tests {
         Deletions {
             generation: 1,
             rows: 2,
-            bitmap: BitmapPlace::Stored(object(path::deletions(id(), WalSeq(claim), 0))),
+            bitmap: BitmapLocation::Stored(object(path::deletions(id(), WalSeq(claim), 0))),
         }
     }
 
@@ -238,47 +238,47 @@ mod tests {
         }]);
         let mut references = References::default();
         references.add_state("m", &newest).expect("it agrees");
-        let of = |claim: u64, want: Standing| {
+        let of = |claim: u64, want: Reachability| {
             let claim = WalSeq(claim);
             for key in [
                 path::segment_parquet(id(), claim, 1),
                 path::segment_index(id(), claim, 1),
                 path::deletions(id(), claim, 1),
             ] {
-                assert_eq!(references.standing(id(), &newest, &key), want, "{key}");
+                assert_eq!(references.reachability(id(), &newest, &key), want, "{key}");
             }
         };
-        of(15, Standing::Pending(WalSeq(15)));
-        of(21, Standing::Newer);
+        of(15, Reachability::Pending(WalSeq(15)));
+        of(21, Reachability::Newer);
         // Aborted, and other uploads of claims that were committed.
         for claim in [11, 10, 12] {
-            of(claim, Standing::Orphan);
+            of(claim, Reachability::Orphan);
         }
         for key in [
             path::segment_parquet(id(), WalSeq(10), 0),
             path::segment_index(id(), WalSeq(10), 0),
             path::deletions(id(), WalSeq(12), 0),
         ] {
-            let found = references.standing(id(), &newest, &key);
-            assert_eq!(found, Standing::Referenced, "{key}");
+            let found = references.reachability(id(), &newest, &key);
+            assert_eq!(found, Reachability::Referenced, "{key}");
         }
         let strange = format!("{}x", path::segment_prefix(id()));
-        let found = references.standing(id(), &newest, &strange);
-        assert_eq!(found, Standing::Strange);
+        let found = references.reachability(id(), &newest, &strange);
+        assert_eq!(found, Reachability::Unrecognized);
     }
 
     #[test]
     fn slot_below_the_floor_is_an_orphan_and_one_after_the_state_is_newer() {
         let (references, newest) = (References::default(), state(Vec::new()));
         for (block, idx, want) in [
-            (3, 511, Standing::Orphan),
-            (4, 0, Standing::Referenced),
-            (4, 2, Standing::Referenced),
-            (4, 3, Standing::Newer),
-            (5, 0, Standing::Newer),
+            (3, 511, Reachability::Orphan),
+            (4, 0, Reachability::Referenced),
+            (4, 2, Reachability::Referenced),
+            (4, 3, Reachability::Newer),
+            (5, 0, Reachability::Newer),
         ] {
             let key = path::slot(id(), SlotName { block, idx });
-            assert_eq!(references.standing(id(), &newest, &key), want, "{key}");
+            assert_eq!(references.reachability(id(), &newest, &key), want, "{key}");
         }
     }
 
@@ -309,11 +309,12 @@ mod tests {
         let first = path::segment_index(id(), WalSeq(10), 0);
         let mut references = References::default();
         references.add_state("m2", &newer).expect("the first");
-        let standing = |references: &References, key: &str| references.standing(id(), &newer, key);
-        assert_eq!(standing(&references, &first), Standing::Orphan);
+        let reachability =
+            |references: &References, key: &str| references.reachability(id(), &newer, key);
+        assert_eq!(reachability(&references, &first), Reachability::Orphan);
         references.add_state("m1", &older).expect("the same rows");
         for key in [&first, &built] {
-            assert_eq!(standing(&references, key), Standing::Referenced);
+            assert_eq!(reachability(&references, key), Reachability::Referenced);
         }
         assert_eq!(references.segments().count(), 2);
         // Different rows under the same segment id.

@@ -43,30 +43,30 @@ pub(super) struct Payload {
 
 /// The memory reserved for a request's body and its parsed form. Hold it until the request completes.
 #[derive(Debug)]
-#[must_use = "the memory is given back when this is dropped"]
-pub(super) struct Paid {
+#[must_use = "the memory is released when this is dropped"]
+pub(super) struct Reservation {
     _permits: Vec<Permit>,
 }
 
 /// A response body that holds a memory permit until it is sent.
-struct PaidAnswer {
+struct ChargedResponse {
     bytes: Vec<u8>,
     _permit: Permit,
 }
 
-impl AsRef<[u8]> for PaidAnswer {
+impl AsRef<[u8]> for ChargedResponse {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
     }
 }
 
 /// Charges a large response to the memory budget until it is sent. Errors: `Unavailable` if the budget is exhausted.
-pub(super) fn paid_answer(state: &AppState, bytes: Vec<u8>) -> Result<Bytes> {
+pub(super) fn charge_response(state: &AppState, bytes: Vec<u8>) -> Result<Bytes> {
     if bytes.len() <= ANSWER_BYTES_FREE {
         return Ok(bytes.into());
     }
     let permit = state.budget.try_reserve(bytes.len() as u64, 0)?;
-    Ok(Bytes::from_owner(PaidAnswer {
+    Ok(Bytes::from_owner(ChargedResponse {
         bytes,
         _permit: permit,
     }))
@@ -105,7 +105,7 @@ impl Payload {
         self,
         state: &AppState,
         parse: impl FnOnce(&[u8], &Meter) -> Result<T> + Send + 'static,
-    ) -> Result<(T, Paid)> {
+    ) -> Result<(T, Reservation)> {
         let span = Span::child("parse");
         span.number("elacsym.bytes", self.bytes.len());
         let held = self.permits.iter().map(Permit::bytes).sum();
@@ -116,7 +116,7 @@ impl Payload {
             let Self { bytes, mut permits } = self;
             let parsed = parse(&bytes, &meter)?;
             permits.extend(meter.into_permits());
-            Ok((parsed, Paid { _permits: permits }))
+            Ok((parsed, Reservation { _permits: permits }))
         };
         if inline {
             return work();
@@ -168,7 +168,7 @@ async fn receive(
             Some(None) => return Ok(buffer.finish()),
             Some(Some(Ok(frame))) => frame,
             Some(Some(Err(error))) => {
-                return Err(Error::invalid("the body broke off")
+                return Err(Error::invalid("the body is truncated")
                     .with_source(error)
                     .into());
             }
@@ -261,7 +261,7 @@ fn too_large(what: &str, limit: u64, found: &str) -> Error {
 }
 
 pub(super) fn stalled() -> Problem {
-    let message = format!("the body stalled: nothing came for {IDLE_MS} ms");
+    let message = format!("the body stalled: no data received for {IDLE_MS} ms");
     let error = Error::new(ErrorKind::Unavailable, "body_stalled", message);
     Problem::new(StatusCode::REQUEST_TIMEOUT, error)
 }

@@ -62,7 +62,7 @@ impl Problem {
                 response.headers_mut().insert(name, value.clone());
             }
         }
-        if !may_help(self.error.kind(), self.status) {
+        if !retry_may_help(self.error.kind(), self.status) {
             let never = HeaderValue::from_static("false");
             response.headers_mut().insert(SHOULD_RETRY, never);
         }
@@ -119,7 +119,7 @@ pub(super) fn status(kind: ErrorKind) -> StatusCode {
 }
 
 /// Whether a retry may succeed. False only where clients would guess wrong: they retry 409 and all 5xx.
-fn may_help(kind: ErrorKind, status: StatusCode) -> bool {
+fn retry_may_help(kind: ErrorKind, status: StatusCode) -> bool {
     !matches!(kind, ErrorKind::Conflict | ErrorKind::Corrupted)
         && status != StatusCode::NOT_IMPLEMENTED
 }

@@ -10,7 +10,7 @@ use super::dto::query::parse_query;
 use super::dto::reply::encode_query;
 use super::error::Problem;
 use super::extension::{Parameters, known_only};
-use super::extract::{Namespace, Started};
+use super::extract::{Namespace, StartTime};
 use crate::error::{Error, Result};
 use crate::runtime::Meter;
 
@@ -22,7 +22,7 @@ const QUERY_BYTES_MAX: u64 = 1 << 20;
 /// `GET /v1/namespaces/{ns}`, and `GET /v1/vectors/{ns}` for the pages that follow.
 pub(super) async fn export(
     State(state): State<AppState>,
-    started: Started,
+    started: StartTime,
     Namespace(name): Namespace,
     parameters: Parameters,
 ) -> std::result::Result<Response, Problem> {
@@ -47,8 +47,9 @@ pub(super) async fn export(
 
 /// Transposes the rows of a query response into columns.
 fn columns(answer: &[u8]) -> Result<Value> {
-    let mut answer: Value = serde_json::from_slice(answer)
-        .map_err(|error| Error::internal("an answer is no JSON").with_source(error))?;
+    let mut answer: Value = serde_json::from_slice(answer).map_err(|error| {
+        Error::internal("the query response is not valid JSON").with_source(error)
+    })?;
     let rows = match answer["rows"].take() {
         Value::Array(rows) => rows,
         _ => Vec::new(),

@@ -11,9 +11,9 @@ use super::AppState;
 use super::body::Payload;
 use super::dto::compaction::{compacted_view, compaction_view, parse_compaction, stats_view};
 use super::error::Problem;
-use super::extract::{Namespace, Started};
+use super::extract::{Namespace, StartTime};
 use crate::error::Error;
-use crate::namespace::{Ended, Flushed};
+use crate::namespace::{FlushOutcome, OperationOutcome};
 use crate::runtime::clock::within_ms;
 use crate::types::NamespaceName;
 
@@ -23,12 +23,12 @@ const COMPACT_WAIT_MS_MAX: u64 = 30_000;
 /// `POST /v1/namespaces/{ns}/flush`: moves the tail into segments and waits for it.
 pub(super) async fn flush(
     State(state): State<AppState>,
-    started: Started,
+    started: StartTime,
     Namespace(name): Namespace,
 ) -> Result<Response, Problem> {
     let (triggered, seq) = match state.engine.flush(&name).await? {
-        Flushed::Done(seq) => (true, seq),
-        Flushed::Nothing(seq) => (false, seq),
+        FlushOutcome::Done(seq) => (true, seq),
+        FlushOutcome::Nothing(seq) => (false, seq),
     };
     let reply = json!({
         "status": "OK",
@@ -91,7 +91,7 @@ pub(super) async fn operation(
     Ok(Json(reply).into_response())
 }
 
-fn outcome_of(ended: &Ended) -> Result<Value, Error> {
+fn outcome_of(ended: &OperationOutcome) -> Result<Value, Error> {
     match &ended.outcome {
         Ok(compacted) => Ok(compacted_view(compacted)),
         Err(error) => Err(error.duplicate()),
@@ -122,7 +122,7 @@ pub(super) async fn update_compaction(
     Namespace(name): Namespace,
     sent: Payload,
 ) -> Result<Response, Problem> {
-    let (change, _paid) = sent.parse(&state, parse_compaction).await?;
+    let (change, _reservation) = sent.parse(&state, parse_compaction).await?;
     if !change.is_empty() {
         state.engine.configure(&name, change).await?;
     }

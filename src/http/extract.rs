@@ -87,16 +87,16 @@ impl FromRequestParts<AppState> for Author {
 
 /// A request's arrival time on the monotonic clock, in milliseconds.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Started(pub(super) u64);
+pub(super) struct StartTime(pub(super) u64);
 
-impl Started {
+impl StartTime {
     /// Milliseconds since arrival.
     pub(super) fn elapsed_ms(self, state: &AppState) -> u64 {
         state.clock.monotonic_ms().saturating_sub(self.0)
     }
 }
 
-impl FromRequestParts<AppState> for Started {
+impl FromRequestParts<AppState> for StartTime {
     type Rejection = Problem;
 
     async fn from_request_parts(

@@ -28,13 +28,14 @@ where
         request = request.header(*name, *value);
     }
     let request = request.body(body.map_or_else(Body::empty, Body::from_stream));
-    let request = request.map_err(|error| Error::invalid("no such request").with_source(error))?;
+    let request =
+        request.map_err(|error| Error::invalid("invalid HTTP request").with_source(error))?;
     let (parts, body) = match router.clone().oneshot(request).await {
         Ok(answer) => answer.into_parts(),
         Err(never) => match never {},
     };
     let body = body.collect().await;
     let body =
-        body.map_err(|error| Error::unavailable("the answer broke off").with_source(error))?;
+        body.map_err(|error| Error::unavailable("the response was truncated").with_source(error))?;
     Ok((parts.status.as_u16(), body.to_bytes()))
 }

@@ -9,7 +9,7 @@ use axum::response::{IntoResponse, Response};
 use futures::FutureExt;
 
 use super::error::Problem;
-use super::extract::{Caller, OPEN, Started};
+use super::extract::{Caller, OPEN, StartTime};
 use super::{AppState, BULK, NAMESPACE, QUERY, SCHEMA, SERVED, unserved};
 use crate::error::Error;
 use crate::runtime::clock::within_ms;
@@ -32,11 +32,11 @@ pub(super) async fn observe(
     next: Next,
 ) -> Response {
     let began_us = state.clock.monotonic_us();
-    let started = Started(began_us / 1_000);
-    let facts = Facts::new(&request, state.entropy.as_ref());
+    let started = StartTime(began_us / 1_000);
+    let facts = RequestInfo::new(&request, state.entropy.as_ref());
     request.extensions_mut().insert(started);
     request.extensions_mut().insert(facts.caller.clone());
-    let _inflight = Inflight::new(&state.metrics);
+    let _inflight = InflightGuard::new(&state.metrics);
     let limit_ms = match facts.route {
         // A bulk load lasts as long as its body, which has its own idle timeout.
         BULK => u64::MAX,
@@ -54,7 +54,7 @@ pub(super) async fn observe(
 }
 
 /// Request attributes for logs and metrics.
-struct Facts {
+struct RequestInfo {
     request_id: String,
     method: Method,
     route: &'static str,
@@ -63,7 +63,7 @@ struct Facts {
     span: Span,
 }
 
-impl Facts {
+impl RequestInfo {
     fn new(request: &Request, entropy: &dyn Entropy) -> Self {
         let route = route_label(request.extensions().get::<MatchedPath>());
         Self {
@@ -93,7 +93,7 @@ impl Facts {
                 "the write was not confirmed within {limit_ms} ms: it may have happened"
             ));
         }
-        Error::unavailable(format!("the request was not done within {limit_ms} ms"))
+        Error::unavailable(format!("the request timed out after {limit_ms} ms"))
             .with_retry_after_ms(1_000)
     }
 
@@ -173,16 +173,16 @@ impl Facts {
 }
 
 /// Guard that counts a request as in flight until it completes or is cancelled.
-struct Inflight<'a>(&'a Metrics);
+struct InflightGuard<'a>(&'a Metrics);
 
-impl<'a> Inflight<'a> {
+impl<'a> InflightGuard<'a> {
     fn new(metrics: &'a Metrics) -> Self {
         metrics.http.inflight_requests.inc();
         Self(metrics)
     }
 }
 
-impl Drop for Inflight<'_> {
+impl Drop for InflightGuard<'_> {
     fn drop(&mut self) {
         self.0.http.inflight_requests.dec();
     }
@@ -226,6 +226,6 @@ fn panicked(panic: &(dyn std::any::Any + Send)) -> Error {
         .copied()
         .or_else(|| panic.downcast_ref::<String>().map(String::as_str))
         .unwrap_or("no message");
-    Error::internal("the request met a bug in this server")
+    Error::internal("internal error: the request hit a bug in this server")
         .with_source(format!("a handler panicked: {text}"))
 }

@@ -18,7 +18,7 @@ use tower::ServiceExt;
 use super::region::without_region;
 use crate::runtime::EventLoops;
 use crate::runtime::clock::sleep_ms;
-use crate::runtime::in_place::InPlace;
+use crate::runtime::in_place::RepollFuture;
 
 /// Backoff after `accept` runs out of file descriptors or memory.
 const EXHAUSTED_MS: u64 = 1_000;
@@ -66,14 +66,14 @@ pub async fn serve(
         let service = TowerToHyperService::new(service.clone());
         let (builder, watcher, assigned) = (builder.clone(), graceful.watcher(), loops.assign());
         let runtime = assigned.runtime.clone();
-        let connection = InPlace::new(async move {
+        let connection = RepollFuture::new(async move {
             let _assigned = assigned;
             let Ok(stream) = TcpStream::from_std(stream) else {
                 return;
             };
             let connection = builder.serve_connection(TokioIo::new(stream), service);
             if let Err(error) = watcher.watch(connection.into_owned()).await {
-                tracing::trace!(error = error.to_string(), "a connection broke off");
+                tracing::trace!(error = error.to_string(), "connection failed");
             }
         });
         connections.spawn_on(connection, &runtime);
@@ -91,10 +91,10 @@ async fn accept(listener: &TcpListener) -> TcpStream {
                 let _ = stream.set_nodelay(true);
                 return stream;
             }
-            Err(error) if is_of_the_peer(&error) => {}
+            Err(error) if is_peer_error(&error) => {}
             Err(error) => {
                 let error = error.to_string();
-                tracing::error!(error, "no connection can be accepted");
+                tracing::error!(error, "cannot accept connections");
                 sleep_ms(EXHAUSTED_MS).await;
             }
         }
@@ -102,7 +102,7 @@ async fn accept(listener: &TcpListener) -> TcpStream {
 }
 
 /// Whether the peer disconnected before the connection was accepted.
-fn is_of_the_peer(error: &io::Error) -> bool {
+fn is_peer_error(error: &io::Error) -> bool {
     matches!(
         error.kind(),
         io::ErrorKind::ConnectionRefused

@@ -8,7 +8,7 @@ use axum::response::{IntoResponse, Response};
 use serde_json::json;
 
 use super::AppState;
-use super::body::{Payload, paid_answer};
+use super::body::{Payload, charge_response};
 use super::dto::namespace::{MetadataVersion, list_view, metadata_view, parse_list, schema_view};
 use super::dto::query::parse_query;
 use super::dto::recall::{encode_recall, parse_recall};
@@ -19,9 +19,9 @@ use super::dto::write::parse_write;
 use super::dto::written::encode_write;
 use super::error::Problem;
 use super::extension::{Parameters, flag};
-use super::extract::{Author, Namespace, Started, idempotency_key, idempotency_text};
+use super::extract::{Author, Namespace, StartTime, idempotency_key, idempotency_text};
 use crate::error::Error;
-use crate::query::reply::Found;
+use crate::query::reply::SubqueryResult;
 use crate::runtime::Meter;
 use crate::telemetry::Span;
 
@@ -30,21 +30,21 @@ type Answer = Result<Response, Problem>;
 /// `POST /v2/namespaces/{ns}`.
 pub(super) async fn write(
     State(state): State<AppState>,
-    started: Started,
+    started: StartTime,
     Namespace(name): Namespace,
     Author(author): Author,
     headers: HeaderMap,
     sent: Payload,
 ) -> Answer {
     let key = idempotency_text(&headers)?;
-    let ((mut batch, key), _paid) = sent
+    let ((mut batch, key), _reservation) = sent
         .parse(&state, move |bytes, meter| {
             let batch = parse_write(bytes, meter)?;
             Ok((batch, key.map(|text| idempotency_key(&text, bytes))))
         })
         .await?;
     batch.author = author;
-    let conditional = batch.asks_documents();
+    let conditional = batch.reads_documents();
     let outcome = state.engine.write(&name, batch, key).await?;
     let elapsed_ms = started.elapsed_ms(&state);
     let _span = Span::child("encode");
@@ -54,11 +54,11 @@ pub(super) async fn write(
 /// `POST /v2/namespaces/{ns}/query`.
 pub(super) async fn query(
     State(state): State<AppState>,
-    started: Started,
+    started: StartTime,
     Namespace(name): Namespace,
     sent: Payload,
 ) -> Answer {
-    let (body, _paid) = sent.parse(&state, parse_query).await?;
+    let (body, _reservation) = sent.parse(&state, parse_query).await?;
     if body.disable_cache {
         Box::pin(state.engine.evict(&name)).await?;
     }
@@ -66,7 +66,7 @@ pub(super) async fn query(
     let elapsed_ms = started.elapsed_ms(&state);
     let _span = Span::child("encode");
     let bytes = encode_query(&answers, body.form, elapsed_ms)?;
-    Ok(json_bytes(paid_answer(&state, bytes)?))
+    Ok(json_bytes(charge_response(&state, bytes)?))
 }
 
 /// `POST /v2/namespaces/{ns}/explain_query`: returns the plan for a query.
@@ -75,11 +75,11 @@ pub(super) async fn explain(
     Namespace(name): Namespace,
     sent: Payload,
 ) -> Answer {
-    let (mut body, _paid) = sent.parse(&state, parse_query).await?;
+    let (mut body, _reservation) = sent.parse(&state, parse_query).await?;
     body.asked.explain = true;
     let mut answers = state.engine.ask(&name, &body.asked).await?;
-    let Some(Found::Plan(text)) = answers.found.pop() else {
-        return Err(Error::internal("a plan was asked for and none was made").into());
+    let Some(SubqueryResult::Plan(text)) = answers.found.pop() else {
+        return Err(Error::internal("an explain query returned no plan").into());
     };
     Ok(Json(json!({"plan_text": text})).into_response())
 }
@@ -93,7 +93,7 @@ pub(super) async fn recall(
     // The seed only samples query vectors, so 64 bits suffice.
     let seed = state.entropy.next_u128() as u64;
     let parse = move |bytes: &[u8], meter: &Meter| parse_recall(bytes, seed, meter);
-    let (asked, _paid) = sent.parse(&state, parse).await?;
+    let (asked, _reservation) = sent.parse(&state, parse).await?;
     let answers = state.engine.ask(&name, &asked).await?;
     Ok(json_bytes(encode_recall(&answers)?))
 }
@@ -139,7 +139,7 @@ pub(super) async fn update_schema(
     Namespace(name): Namespace,
     sent: Payload,
 ) -> Answer {
-    let (spec, _paid) = sent.parse(&state, parse_schema_body).await?;
+    let (spec, _reservation) = sent.parse(&state, parse_schema_body).await?;
     let schema = state.engine.update_schema(&name, spec).await?;
     Ok(Json(schema_view(&schema)).into_response())
 }
@@ -172,7 +172,7 @@ pub(super) async fn update_metadata(
     Namespace(name): Namespace,
     sent: Payload,
 ) -> Answer {
-    let (change, _paid) = sent.parse(&state, parse_settings).await?;
+    let (change, _reservation) = sent.parse(&state, parse_settings).await?;
     if !change.is_empty() {
         state.engine.configure(&name, change).await?;
     }

@@ -3,11 +3,11 @@
 use std::borrow::Cow;
 use std::ops::Range;
 
-use super::column::{BLOCK_ROWS, GroupEnds, SPARSE_ONE_IN, WORDS};
+use super::column::{BLOCK_ROWS, GroupStats, SPARSE_ONE_IN, WORDS};
 use super::cursor::corrupt;
 use super::pack::{self, BLOCK};
 use super::pages::Pages;
-use super::zone::{Missing, Zone};
+use super::zone::{NullEncoding, Zone};
 use crate::error::{Error, Result};
 
 /// The decoded values of a block, in row order.
@@ -71,10 +71,10 @@ impl Block<'_> {
     }
 
     /// The statistics available without decoding.
-    pub(super) fn known(&self) -> GroupEnds {
-        GroupEnds {
+    pub(super) fn known(&self) -> GroupStats {
+        GroupStats {
             ends: self.ends(),
-            has_missing: self.zone.missing != Missing::None,
+            has_missing: self.zone.missing != NullEncoding::None,
         }
     }
 
@@ -94,9 +94,9 @@ impl Block<'_> {
         let overlaps = zone.has_values() && low <= zone.max && high >= zone.min && low <= high;
         let takes_all = overlaps && low <= zone.min && high >= zone.max;
         let known = match (zone.missing, zone.has_values()) {
-            (Missing::None, _) if takes_all => Some(true),
-            (Missing::None, _) if !overlaps => Some(false),
-            (Missing::None, _) => None,
+            (NullEncoding::None, _) if takes_all => Some(true),
+            (NullEncoding::None, _) if !overlaps => Some(false),
+            (NullEncoding::None, _) => None,
             (_, false) => Some(missing),
             (_, true) if !overlaps && !missing => Some(false),
             (_, true) if takes_all && missing => Some(true),
@@ -124,7 +124,7 @@ impl Block<'_> {
             // Codes fit in 32 bits here.
             let first = u32::try_from(first).unwrap_or(u32::MAX);
             let more = if overlaps { more as u32 } else { 0 };
-            let zero_too = missing && zone.missing == Missing::Zero;
+            let zero_too = missing && zone.missing == NullEncoding::Zero;
             for (hit, code) in hits.iter_mut().zip(&codes) {
                 let within = overlaps && code.wrapping_sub(first) <= more;
                 *hit = u8::from(within) | u8::from(zero_too && *code == 0);
@@ -132,14 +132,14 @@ impl Block<'_> {
         } else {
             let mut codes = [0; BLOCK];
             pack::unpack(packed, zone.width, &mut codes).ok_or_else(|| self.cut(packed))?;
-            let zero_too = missing && zone.missing == Missing::Zero;
+            let zero_too = missing && zone.missing == NullEncoding::Zero;
             for (hit, code) in hits.iter_mut().zip(&codes) {
                 let within = overlaps && code.wrapping_sub(first) <= more;
                 *hit = u8::from(within) | u8::from(zero_too && *code == 0);
             }
         }
         let mut found = bits_of(&hits);
-        if zone.missing == Missing::Bits {
+        if zone.missing == NullEncoding::Bits {
             for (found, absent) in found.iter_mut().zip(self.missing_bits(&bytes)) {
                 *found = if missing {
                     *found | absent
@@ -162,8 +162,8 @@ impl Block<'_> {
         pack::unpack(packed, zone.width, &mut into.numbers).ok_or_else(|| self.cut(packed))?;
         into.present = self.all();
         match zone.missing {
-            Missing::None => {}
-            Missing::Zero => {
+            NullEncoding::None => {}
+            NullEncoding::Zero => {
                 let mut hits = [0_u8; BLOCK];
                 for (hit, code) in hits.iter_mut().zip(into.numbers.iter()) {
                     *hit = u8::from(*code != 0);
@@ -172,7 +172,7 @@ impl Block<'_> {
                     *present &= bits;
                 }
             }
-            Missing::Bits => {
+            NullEncoding::Bits => {
                 for (present, absent) in into.present.iter_mut().zip(self.missing_bits(&bytes)) {
                     *present &= !absent;
                 }
@@ -195,7 +195,7 @@ impl Block<'_> {
         let bytes = self.bytes()?;
         let packed = self.packed(&bytes)?;
         let absent = match zone.missing {
-            Missing::Bits => self.missing_bits(&bytes),
+            NullEncoding::Bits => self.missing_bits(&bytes),
             _ => [0; WORDS],
         };
         let count: u32 = rows.iter().map(|word| word.count_ones()).sum();
@@ -216,9 +216,9 @@ impl Block<'_> {
                 let row = at * 64 + bit as usize;
                 let code = code_at(row).ok_or_else(|| self.cut(packed))?;
                 let is_missing = match zone.missing {
-                    Missing::None => false,
-                    Missing::Zero => code == 0,
-                    Missing::Bits => absent >> bit & 1 == 1,
+                    NullEncoding::None => false,
+                    NullEncoding::Zero => code == 0,
+                    NullEncoding::Bits => absent >> bit & 1 == 1,
                 };
                 let number = code.wrapping_sub(zone.base()).wrapping_add(zone.min);
                 each(row, (!is_missing).then_some(number));

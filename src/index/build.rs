@@ -101,7 +101,7 @@ fn add_dictionary(
 }
 
 fn counted(count: usize) -> Result<u32> {
-    u32::try_from(count).map_err(|_| Error::internal("an index has more values than it can number"))
+    u32::try_from(count).map_err(|_| Error::internal("too many values for an attribute index"))
 }
 
 /// The column of an attribute in each chunk; `None` if all its values are missing.

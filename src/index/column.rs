@@ -10,7 +10,7 @@ use super::block::Block;
 use super::cursor::{Reader, corrupt};
 use super::pack::{self, BLOCK};
 use super::pages::Pages;
-use super::zone::{Missing, Zone, ends};
+use super::zone::{NullEncoding, Zone, ends};
 use crate::error::Result;
 
 /// Rows per block.
@@ -65,7 +65,7 @@ impl ColumnWriter {
                 }
             }
             pack::pack(&codes, zone.width, &mut self.bytes);
-            if zone.missing == Missing::Bits {
+            if zone.missing == NullEncoding::Bits {
                 let words = missing.iter().flat_map(|word| word.to_le_bytes());
                 self.bytes.extend(words);
             }
@@ -108,7 +108,7 @@ struct Group {
 
 /// Statistics of a block group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct GroupEnds {
+pub struct GroupStats {
     /// The minimum and maximum; `None` if all values are missing.
     pub ends: Option<(u64, u64)>,
     /// Whether any value is missing.
@@ -140,13 +140,13 @@ impl Column {
     }
 
     /// A group's statistics from the directory; empty if `group` is out of range.
-    pub fn ends(&self, group: usize) -> GroupEnds {
+    pub fn ends(&self, group: usize) -> GroupStats {
         match self.groups.get(group) {
-            None => GroupEnds {
+            None => GroupStats {
                 ends: None,
                 has_missing: false,
             },
-            Some(group) => GroupEnds {
+            Some(group) => GroupStats {
                 ends: (group.min <= group.max).then_some((group.min, group.max)),
                 has_missing: group.has_missing,
             },

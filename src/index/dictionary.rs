@@ -24,7 +24,7 @@ const WHAT: &str = "dictionary";
 
 /// The directory entry of a block.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Place {
+struct BlockMeta {
     /// At most the block's first key, and greater than the previous block's last key.
     separator: Box<[u8]>,
     /// Offset within the entries section.
@@ -115,7 +115,7 @@ pub struct Dictionary {
     n_values: u32,
     entries: Range<u64>,
     lists: Range<u64>,
-    places: Vec<Place>,
+    places: Vec<BlockMeta>,
 }
 
 impl Dictionary {
@@ -309,7 +309,7 @@ impl Dictionary {
         let n_values = u32::try_from(n_values)
             .map_err(|_| corrupt("values of a dictionary", "a u32", n_values))?;
         let n_places = reader.count()?;
-        let mut places: Vec<Place> = Vec::new();
+        let mut places: Vec<BlockMeta> = Vec::new();
         let (mut offset, mut ordinal, mut list_start) = (0_u64, 0_u64, 0_u64);
         let mut separator: Vec<u8> = Vec::new();
         for at in 0..n_places {
@@ -338,7 +338,7 @@ impl Dictionary {
                     at,
                 ));
             }
-            places.push(Place {
+            places.push(BlockMeta {
                 separator: separator.as_slice().into(),
                 offset,
                 ordinal: ordinal as u32,
@@ -366,13 +366,13 @@ impl Dictionary {
             .iter()
             .map(|place| place.separator.len() + 16)
             .sum();
-        self.places.len() * size_of::<Place>() + separators
+        self.places.len() * size_of::<BlockMeta>() + separators
     }
 }
 
 /// A loaded block.
 struct ParsedBlock<'a> {
-    place: &'a Place,
+    place: &'a BlockMeta,
     count: usize,
     entries: &'a [u8],
     restarts: &'a [[u8; RESTART_BYTES]],

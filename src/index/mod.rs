@@ -9,7 +9,6 @@
 #![deny(clippy::unwrap_used, clippy::indexing_slicing)]
 
 mod attribute;
-mod beside;
 mod block;
 mod build;
 mod column;
@@ -21,8 +20,8 @@ mod names;
 mod pack;
 mod pages;
 mod postings;
-mod prove;
 mod rule;
+mod scan;
 mod select;
 mod sieve;
 mod sparse;
@@ -31,23 +30,24 @@ mod term;
 mod tests;
 mod text;
 mod top;
+mod verify;
 mod zone;
 
 pub use attribute::{AttributeIndex, Section};
-pub use beside::{Beside, Rows};
 pub use block::{Block, Values};
 pub use build::{AttributeDraft, build};
-pub use column::{BLOCK_ROWS, Column, GROUP_ROWS, GroupEnds};
+pub use column::{BLOCK_ROWS, Column, GROUP_ROWS, GroupStats};
 pub use dictionary::Dictionary;
 pub use estimate::{Estimate, estimate};
-pub use names::Names;
+pub use names::OrdinalLookup;
 pub use pages::{Pages, Work};
-pub use prove::prove;
-pub use select::{Indexed, Lookup, Selection, Sources, split};
-pub use sparse::{Scored, SparseDraft, SparseIndex, SparseTop, build_sparse, prove_sparse};
+pub use scan::{ColumnScan, Rows};
+pub use select::{IndexCoverage, Lookup, Selection, Sources, split};
+pub use sparse::{ScoredRow, SparseDraft, SparseIndex, SparseTop, build_sparse, verify_sparse};
 pub use term::value_of_number;
 pub use text::{
-    Corpus, Found, Postings, Scorer, TextDraft, TextInMemory, TextIndex, TextSection, build_text,
-    prove_text,
+    Corpus, Postings, Scorer, TermInfos, TextDraft, TextInMemory, TextIndex, TextSection,
+    build_text, verify_text,
 };
-pub use top::{Top, TopKey};
+pub use top::{ColumnTop, TopKey};
+pub use verify::verify;

@@ -12,13 +12,13 @@ use crate::types::Value;
 
 /// A lookup of values by ordinal in an attribute's dictionary.
 #[derive(Debug)]
-pub struct Names {
+pub struct OrdinalLookup {
     index: Arc<AttributeIndex>,
     ordinals: Vec<u32>,
     found: Vec<Value>,
 }
 
-impl Names {
+impl OrdinalLookup {
     /// Creates a lookup of the sorted `ordinals`.
     pub fn new(index: Arc<AttributeIndex>, ordinals: Vec<u32>) -> Self {
         Self {
@@ -29,11 +29,11 @@ impl Names {
     }
 }
 
-impl Work for Names {
+impl Work for OrdinalLookup {
     /// The values, in the order of the ordinals.
-    type Found = Vec<Value>;
+    type Output = Vec<Value>;
 
-    fn go_on(&mut self, pages: &mut Pages) -> Result<Option<Vec<Value>>> {
+    fn resume(&mut self, pages: &mut Pages) -> Result<Option<Vec<Value>>> {
         let index = Arc::clone(&self.index);
         let Some(dictionary) = &index.dictionary else {
             return Err(corrupt("values of a column", "a dictionary", "none"));

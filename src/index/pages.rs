@@ -108,11 +108,11 @@ impl Pages {
 /// A resumable computation over an index file, run in rounds.
 pub trait Work {
     /// The result type.
-    type Found;
+    type Output;
 
     /// Advances as far as the loaded bytes allow. Returns the result, or `None` after requesting more ranges.
     /// Errors: `Corrupted` for a malformed index; from `Pages`.
-    fn go_on(&mut self, pages: &mut Pages) -> Result<Option<Self::Found>>;
+    fn resume(&mut self, pages: &mut Pages) -> Result<Option<Self::Output>>;
 }
 
 /// The numbers of the blocks that a range touches. A file has fewer than 2^32 of them.
@@ -129,7 +129,7 @@ fn blocks_of(range: &Range<u64>) -> Range<u32> {
 
 fn missed(range: &Range<u64>) -> Error {
     Error::internal(format!(
-        "bytes {} to {} of an index file are read but were not asked for",
+        "bytes {} to {} of an index file were read without being requested",
         range.start, range.end
     ))
 }

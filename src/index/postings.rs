@@ -37,8 +37,8 @@ pub(super) fn put_varints(out: &mut Vec<u8>, rows: &[u32]) {
 pub(super) fn put(out: &mut Vec<u8>, rows: &[u32]) -> Result<ListForm> {
     let start = out.len();
     let bitmap = RoaringBitmap::from_sorted_iter(rows.iter().copied());
-    let mut bitmap = bitmap
-        .map_err(|error| Error::internal("rows of a value do not ascend").with_source(error))?;
+    let mut bitmap =
+        bitmap.map_err(|error| Error::internal("posting list is not sorted").with_source(error))?;
     bitmap.optimize();
     put_varints(out, rows);
     if out.len() - start <= bitmap.serialized_size() {

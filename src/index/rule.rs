@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::attribute::AttributeIndex;
 use super::dictionary::KeyRange;
-use super::select::{Indexed, Lookup};
+use super::select::{IndexCoverage, Lookup};
 use super::term;
 use crate::filter::{BoundFilter, Comparison, Pattern, Target};
 use crate::types::{AttrId, ScalarType, Value};
@@ -62,9 +62,9 @@ fn attribute_of(leaf: &BoundFilter) -> Option<(AttrId, bool)> {
 /// Whether an index can evaluate a leaf, that is, whether [`of`] returns a test.
 pub(super) fn decides(leaf: &BoundFilter, lookup: Lookup<'_>) -> bool {
     match attribute_of(leaf).map(|(attr, _)| lookup(attr)) {
-        None | Some(Indexed::Not) => false,
-        Some(Indexed::Absent) => true,
-        Some(Indexed::By(index)) => match leaf {
+        None | Some(IndexCoverage::Not) => false,
+        Some(IndexCoverage::Absent) => true,
+        Some(IndexCoverage::By(index)) => match leaf {
             // Avoid converting a possibly large operand set to keys.
             BoundFilter::In { members, .. } => term::is_of(index.kind, members),
             leaf => rule_of(leaf, &index).is_some(),
@@ -76,9 +76,9 @@ pub(super) fn decides(leaf: &BoundFilter, lookup: Lookup<'_>) -> bool {
 pub(super) fn of(leaf: &BoundFilter, lookup: Lookup<'_>) -> Option<Test> {
     let (attr, absent) = attribute_of(leaf)?;
     match lookup(attr) {
-        Indexed::Absent => Some(Test::Constant(absent)),
-        Indexed::Not => None,
-        Indexed::By(index) => {
+        IndexCoverage::Absent => Some(Test::Constant(absent)),
+        IndexCoverage::Not => None,
+        IndexCoverage::By(index) => {
             let rule = rule_of(leaf, &index)?;
             Some(Test::Index(index, rule))
         }

@@ -17,7 +17,7 @@ use crate::types::{AttrId, Stats, Value};
 
 /// The index status of an attribute in a segment.
 #[derive(Debug, Clone)]
-pub enum Indexed {
+pub enum IndexCoverage {
     /// No row has a value.
     Absent,
     /// An index.
@@ -27,7 +27,7 @@ pub enum Indexed {
 }
 
 /// Looks up a segment's index for an attribute.
-pub type Lookup<'a> = &'a dyn Fn(AttrId) -> Indexed;
+pub type Lookup<'a> = &'a dyn Fn(AttrId) -> IndexCoverage;
 
 /// An in-progress filter evaluation over one segment.
 #[derive(Debug)]
@@ -110,7 +110,7 @@ fn divide(
             by_rows.push(filter.clone());
         }
         // A phrase match must contain each token.
-        BoundFilter::Tokens { attr, test } if !test.is_of_sets() => {
+        BoundFilter::Tokens { attr, test } if !test.ignores_positions() => {
             let has_each = BoundFilter::Tokens {
                 attr: *attr,
                 test: Arc::new(test.each()),
@@ -144,7 +144,7 @@ impl Selection {
         lookup: Lookup<'_>,
         known: &[(BoundFilter, RowMask)],
     ) -> Self {
-        let over = Over {
+        let over = SegmentContext {
             n_rows,
             stats,
             lookup,
@@ -157,15 +157,15 @@ impl Selection {
 }
 
 impl Work for Selection {
-    type Found = RowMask;
+    type Output = RowMask;
 
-    fn go_on(&mut self, pages: &mut Pages) -> Result<Option<RowMask>> {
+    fn resume(&mut self, pages: &mut Pages) -> Result<Option<RowMask>> {
         self.root.step(pages)
     }
 }
 
 /// The segment context for filter evaluation.
-struct Over<'a> {
+struct SegmentContext<'a> {
     n_rows: usize,
     stats: &'a Stats,
     lookup: Lookup<'a>,
@@ -173,7 +173,7 @@ struct Over<'a> {
 }
 
 impl Node {
-    fn of(filter: &BoundFilter, over: &Over<'_>) -> Self {
+    fn of(filter: &BoundFilter, over: &SegmentContext<'_>) -> Self {
         let n_rows = over.n_rows;
         let known = |matches| match matches {
             true => Self::Known(RowMask::all(n_rows)),

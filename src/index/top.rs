@@ -4,11 +4,11 @@ use std::collections::BinaryHeap;
 use std::sync::Arc;
 
 use super::attribute::AttributeIndex;
-use super::beside::{any, pick, words_of};
 use super::block::Block;
-use super::column::{BLOCK_ROWS, Column, GROUP_ROWS, GroupEnds};
+use super::column::{BLOCK_ROWS, Column, GROUP_ROWS, GroupStats};
 use super::cursor::corrupt;
 use super::pages::{Pages, WINDOW_BYTES, Work};
+use super::scan::{any, pick, words_of};
 use crate::error::Result;
 use crate::filter::RowMask;
 
@@ -48,7 +48,7 @@ fn rank(number: Option<u64>, descending: bool) -> Rank {
 }
 
 /// The lowest rank that a group or a block can have.
-fn best(known: GroupEnds, descending: bool) -> Rank {
+fn best(known: GroupStats, descending: bool) -> Rank {
     match (known.ends, descending) {
         (_, false) if known.has_missing => rank(None, false),
         (Some((least, _)), false) => rank(Some(least), false),
@@ -67,7 +67,7 @@ struct Candidate {
 
 /// Finds the first `k` of the candidate rows. Ties are broken by row number.
 #[derive(Debug)]
-pub struct Top {
+pub struct ColumnTop {
     first: Arc<AttributeIndex>,
     descending: bool,
     others: Vec<TopKey>,
@@ -79,7 +79,7 @@ pub struct Top {
     groups: Vec<(Rank, usize)>,
 }
 
-impl Top {
+impl ColumnTop {
     /// Creates a search; `None` unless the first key is a column.
     pub fn new(keys: Vec<TopKey>, rows: Arc<RowMask>, k: usize) -> Option<Self> {
         let mut keys = keys.into_iter();
@@ -113,12 +113,12 @@ impl Top {
         let index = Arc::clone(&self.first);
         let keys = self.others.clone();
         let first = column_of(&index)?.blocks(group, pages)?;
-        let mut others: Vec<Other<'_>> = Vec::with_capacity(keys.len());
+        let mut others: Vec<SecondaryKey<'_>> = Vec::with_capacity(keys.len());
         for key in &keys {
             others.push(match key {
-                TopKey::Row { descending } => Other::Row(*descending),
+                TopKey::Row { descending } => SecondaryKey::Row(*descending),
                 TopKey::Column { index, descending } => {
-                    Other::Column(column_of(index)?.blocks(group, pages)?, *descending)
+                    SecondaryKey::Column(column_of(index)?.blocks(group, pages)?, *descending)
                 }
             });
         }
@@ -180,12 +180,12 @@ impl Top {
 }
 
 /// A secondary sort key within one group.
-enum Other<'a> {
+enum SecondaryKey<'a> {
     Column(Vec<Block<'a>>, bool),
     Row(bool),
 }
 
-impl Other<'_> {
+impl SecondaryKey<'_> {
     /// The ranks of a block's selected rows, in row order.
     fn ranks(
         &self,
@@ -221,11 +221,11 @@ fn column_of(index: &AttributeIndex) -> Result<&Column> {
         .ok_or_else(|| corrupt("key of an order", "a column", "none"))
 }
 
-impl Work for Top {
+impl Work for ColumnTop {
     /// The rows, first to last.
-    type Found = Vec<u32>;
+    type Output = Vec<u32>;
 
-    fn go_on(&mut self, pages: &mut Pages) -> Result<Option<Vec<u32>>> {
+    fn resume(&mut self, pages: &mut Pages) -> Result<Option<Vec<u32>>> {
         if self.k == 0 {
             return Ok(Some(Vec::new()));
         }

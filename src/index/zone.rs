@@ -7,7 +7,7 @@ use crate::error::Result;
 
 /// The encoding of missing values: none, code 0 (other codes shift up by one), or a trailing bitmap if values need all 64 bits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Missing {
+pub(super) enum NullEncoding {
     None = 0,
     Zero = 1,
     Bits = 2,
@@ -17,7 +17,7 @@ pub(super) enum Missing {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Zone {
     pub(super) width: u32,
-    pub(super) missing: Missing,
+    pub(super) missing: NullEncoding,
     /// Above `max` if no row has a value.
     pub(super) min: u64,
     pub(super) max: u64,
@@ -29,12 +29,12 @@ impl Zone {
         let some_missing = numbers.iter().any(Option::is_none);
         let span = max.saturating_sub(min);
         let missing = match (some_missing, span) {
-            (false, _) => Missing::None,
-            (true, u64::MAX) => Missing::Bits,
-            (true, _) => Missing::Zero,
+            (false, _) => NullEncoding::None,
+            (true, u64::MAX) => NullEncoding::Bits,
+            (true, _) => NullEncoding::Zero,
         };
         let most = match missing {
-            Missing::Zero if min <= max => span + 1,
+            NullEncoding::Zero if min <= max => span + 1,
             _ => span,
         };
         Self {
@@ -46,7 +46,7 @@ impl Zone {
     }
 
     pub(super) fn bytes(&self) -> usize {
-        let bits = if self.missing == Missing::Bits {
+        let bits = if self.missing == NullEncoding::Bits {
             MISSING_BYTES
         } else {
             0
@@ -56,7 +56,7 @@ impl Zone {
 
     /// The code of the minimum value.
     pub(super) fn base(&self) -> u64 {
-        u64::from(self.missing == Missing::Zero)
+        u64::from(self.missing == NullEncoding::Zero)
     }
 
     pub(super) fn has_values(&self) -> bool {
@@ -72,9 +72,9 @@ impl Zone {
     pub(super) fn decode(reader: &mut Reader<'_>) -> Result<Self> {
         let width = u32::from(reader.u8()?);
         let missing = match reader.u8()? {
-            0 => Missing::None,
-            1 => Missing::Zero,
-            2 => Missing::Bits,
+            0 => NullEncoding::None,
+            1 => NullEncoding::Zero,
+            2 => NullEncoding::Bits,
             other => return Err(corrupt("kind of missing values", "0 to 2", other)),
         };
         let (min, max) = (reader.u64()?, reader.u64()?);

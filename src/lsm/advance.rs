@@ -5,7 +5,7 @@
 //! and then trust, a void block head left by another stale writer.
 
 use super::entry::{Entry, SlotHeader};
-use super::state::{Anchor, Applied, State};
+use super::state::{Anchor, ApplyOutcome, State};
 use crate::error::Result;
 use crate::types::{SlotName, WalSeq};
 
@@ -70,7 +70,11 @@ impl Advance {
     /// Applies a slot that was read and returns the next step.
     ///
     /// Errors: `Corrupted` if the slot is not the requested one or violates an invariant.
-    pub fn found(&mut self, header: &SlotHeader, entry: &Entry) -> Result<(Applied, AdvanceStep)> {
+    pub fn found(
+        &mut self,
+        header: &SlotHeader,
+        entry: &Entry,
+    ) -> Result<(ApplyOutcome, AdvanceStep)> {
         let applied = self.tentative.apply(header, entry)?;
         Ok((applied, self.read_next()))
     }

@@ -104,7 +104,7 @@ pub fn permit(
         ErrorKind::Unavailable,
         "index_building",
         format!(
-            "indexes of `{names}` are being built, {indexed} of {rows} rows have them: expected at most {} rows without, found {without}",
+            "indexes of `{names}` are being built ({indexed} of {rows} rows done): expected at most {} unindexed rows, found {without}",
             limits::UNINDEXED_ROWS_MAX
         ),
     )

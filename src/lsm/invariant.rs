@@ -2,7 +2,7 @@
 
 use super::entry::ClaimKind;
 use super::segment::{Segment, SegmentId};
-use super::state::{Block, Life, State};
+use super::state::{Block, Lifecycle, State};
 use crate::types::AttrId;
 
 /// A named invariant of a state.
@@ -59,7 +59,7 @@ const RULES: &[Rule] = &[
         },
     },
     Rule {
-        name: "segments are in order, each of a claim of the past and of rows that its deletions leave",
+        name: "segments are in order, non-empty, from earlier claims, with no more deletions than rows",
         holds: |state| {
             let in_order = state
                 .segments
@@ -74,7 +74,7 @@ const RULES: &[Rule] = &[
         },
     },
     Rule {
-        name: "attributes that a segment has no index of are in order",
+        name: "unindexed attributes of a segment are in order",
         holds: |state| {
             let in_order = |attrs: &[AttrId]| attrs.windows(2).all(|pair| pair[0] < pair[1]);
             let mut segments = state.segments.iter();
@@ -82,7 +82,7 @@ const RULES: &[Rule] = &[
         },
     },
     Rule {
-        name: "claims to merge name live segments, each of them in one",
+        name: "merge claims name disjoint sets of live segments",
         holds: |state| {
             let of_merges = state
                 .claims
@@ -98,7 +98,7 @@ const RULES: &[Rule] = &[
         },
     },
     Rule {
-        name: "claims and pins name the past",
+        name: "claims and pins refer to applied sequences",
         holds: |state| {
             state.claims.keys().all(|claim| *claim <= state.seq)
                 && state.pins.values().all(|pin| pin.at < state.seq)
@@ -108,7 +108,7 @@ const RULES: &[Rule] = &[
 
 const STEP_RULES: &[StepRule] = &[
     StepRule {
-        name: "manifests that were given up are not retained again",
+        name: "released manifests are not retained again",
         holds: |before, after| {
             let newest = before.retained.last();
             let mut added = after.retained.difference(&before.retained);
@@ -126,15 +126,15 @@ const STEP_RULES: &[StepRule] = &[
         },
     },
     StepRule {
-        name: "a namespace that is gone stays gone",
-        holds: |before, after| before.life != Life::Reaped || after.life == Life::Reaped,
+        name: "a reaped namespace stays reaped",
+        holds: |before, after| before.life != Lifecycle::Reaped || after.life == Lifecycle::Reaped,
     },
     StepRule {
-        name: "a namespace is restored by ever later records of its name",
+        name: "the restoring name record never decreases",
         holds: |before, after| after.restored_by() >= before.restored_by(),
     },
     StepRule {
-        name: "a segment that stays keeps its rows, and rows that were gone",
+        name: "a surviving segment keeps its rows and deletions",
         holds: |before, after| {
             before.segments.iter().all(|old| {
                 after.segment(old.id).is_none_or(|new| {
@@ -148,7 +148,7 @@ const STEP_RULES: &[StepRule] = &[
         },
     },
     StepRule {
-        name: "no live row comes or goes but by a flush, and none leaves with its segment in one",
+        name: "only a flush changes the live row count, and a flush removes no segment",
         holds: |before, after| {
             let live = |state: &State| {
                 let rows = state.segments.iter().map(|segment| segment.live_rows());
@@ -179,12 +179,15 @@ fn end_of(block: &Block) -> Option<u64> {
 /// Errors: the name of the first violated invariant.
 pub fn check(state: &State, before: Option<&State>) -> Result<(), String> {
     if let Some(rule) = RULES.iter().find(|rule| !(rule.holds)(state)) {
-        return Err(format!("state {} breaks a rule: {}", state.seq, rule.name));
+        return Err(format!(
+            "state {} violates an invariant: {}",
+            state.seq, rule.name
+        ));
     }
     let Some(before) = before else { return Ok(()) };
     match STEP_RULES.iter().find(|rule| !(rule.holds)(before, state)) {
         Some(rule) => Err(format!(
-            "step to state {} breaks a rule: {}",
+            "transition to state {} violates an invariant: {}",
             state.seq, rule.name
         )),
         None => Ok(()),

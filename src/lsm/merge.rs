@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::entry::ClaimKind;
 use super::segment::{Segment, SegmentId};
-use super::state::{Applied, State};
+use super::state::{ApplyOutcome, State};
 use crate::types::WalSeq;
 
 /// An input segment of a merge.
@@ -39,26 +39,26 @@ impl State {
         seq: WalSeq,
         kind: ClaimKind,
         inputs: &[SegmentId],
-    ) -> Applied {
+    ) -> ApplyOutcome {
         if kind != ClaimKind::Compact {
             if !inputs.is_empty() {
-                return Applied::NoOp("only a merge takes segments");
+                return ApplyOutcome::NoOp("only a merge takes segments");
             }
             self.claims.insert(seq, kind);
-            return Applied::Effective;
+            return ApplyOutcome::Effective;
         }
         if inputs.is_empty() || !inputs.is_sorted_by(|a, b| a < b) {
-            return Applied::NoOp("the segments of a merge are not in order");
+            return ApplyOutcome::NoOp("the segments of a merge are not in order");
         }
         if inputs.iter().any(|id| self.segment(*id).is_none()) {
-            return Applied::NoOp("a segment does not live");
+            return ApplyOutcome::NoOp("a segment is not live");
         }
         if inputs.iter().any(|id| self.is_merging(*id)) {
-            return Applied::NoOp("a segment is being merged");
+            return ApplyOutcome::NoOp("a segment is being merged");
         }
         self.claims.insert(seq, kind);
         self.merging.insert(seq, inputs.to_vec());
-        Applied::Effective
+        ApplyOutcome::Effective
     }
 
     /// Replaces the inputs with the outputs, provided that the inputs are unchanged. Otherwise the claim stays active, so
@@ -68,17 +68,17 @@ impl State {
         claim: WalSeq,
         inputs: &[MergeInput],
         outputs: &[Segment],
-    ) -> Applied {
+    ) -> ApplyOutcome {
         if self.claims.get(&claim) != Some(&ClaimKind::Compact) {
-            return Applied::NoOp("the claim is not active");
+            return ApplyOutcome::NoOp("the claim is not active");
         }
         let taken = self.merging.get(&claim).into_iter().flatten();
         if !inputs.iter().map(|input| &input.segment).eq(taken) {
-            return Applied::NoOp("the inputs are not those of the claim");
+            return ApplyOutcome::NoOp("the inputs are not those of the claim");
         }
         let in_order = outputs.is_sorted_by(|a, b| a.id < b.id);
         if !in_order || outputs.iter().any(|output| output.id.claim != claim) {
-            return Applied::NoOp("the outputs are not the claim's own");
+            return ApplyOutcome::NoOp("the outputs do not belong to the claim");
         }
         let (mut rows_in, mut rows_out) = (0_u64, 0_u64);
         for input in inputs {
@@ -86,24 +86,24 @@ impl State {
                 Some(live) if live.deletions.generation == input.generation => {
                     rows_in = rows_in.saturating_add(live.live_rows());
                 }
-                _ => return Applied::NoOp("the deletions of an input have changed"),
+                _ => return ApplyOutcome::NoOp("the deletions of an input have changed"),
             }
         }
         for output in outputs {
             if output.rows == 0 || output.deletions.rows > output.rows {
-                return Applied::NoOp("an output has fewer rows than it lost");
+                return ApplyOutcome::NoOp("an output is empty or has more deletions than rows");
             }
             rows_out = rows_out.saturating_add(output.live_rows());
         }
         if rows_in != rows_out {
-            return Applied::NoOp("the outputs do not have the rows of the inputs");
+            return ApplyOutcome::NoOp("the outputs do not have the rows of the inputs");
         }
         let stays = |id: SegmentId| inputs.iter().all(|input| input.segment != id);
         self.segments.retain(|segment| stays(segment.id));
         self.segments.extend(outputs.iter().cloned().map(Arc::new));
         self.segments.sort_unstable_by_key(|segment| segment.id);
         self.end_claim(claim);
-        Applied::Effective
+        ApplyOutcome::Effective
     }
 }
 
@@ -111,7 +111,7 @@ impl State {
 mod tests {
     use super::*;
     use crate::lsm::tests::{deletion, flush, segment, step};
-    use crate::lsm::{BitmapPlace, Deletions, Entry, Rotation};
+    use crate::lsm::{BitmapLocation, Deletions, Entry, Rotation};
 
     fn id(claim: u64, n: u32) -> SegmentId {
         segment(claim, n).id
@@ -163,7 +163,11 @@ mod tests {
             claim(ClaimKind::Compact, &[id(2, 0), id(2, 1)]),
             claim(ClaimKind::Flush, &[]),
         ] {
-            assert_eq!(step(&mut state, &entry), Applied::Effective, "{entry:?}");
+            assert_eq!(
+                step(&mut state, &entry),
+                ApplyOutcome::Effective,
+                "{entry:?}"
+            );
         }
         state
     }
@@ -182,13 +186,13 @@ mod tests {
         let mut state = merging();
         let outputs = [of_rows(6, 0, 12), of_rows(6, 1, 7)];
         let applied = step(&mut state, &compact(6, &taken(), &outputs));
-        assert_eq!(applied, Applied::Effective);
+        assert_eq!(applied, ApplyOutcome::Effective);
         let ids: Vec<SegmentId> = state.segments.iter().map(|segment| segment.id).collect();
         assert_eq!(ids, [id(3, 0), id(6, 0), id(6, 1)]);
         assert!(state.merging.is_empty() && !state.claims.contains_key(&WalSeq(6)));
         // A late second commit of the same work.
         let again = step(&mut state, &compact(6, &taken(), &outputs));
-        assert_eq!(again, Applied::NoOp("the claim is not active"));
+        assert_eq!(again, ApplyOutcome::NoOp("the claim is not active"));
     }
 
     #[test]
@@ -197,14 +201,14 @@ mod tests {
         let all = Deletions {
             generation: 1,
             rows: 10,
-            bitmap: BitmapPlace::Empty,
+            bitmap: BitmapLocation::Empty,
         };
         for at in [0, 1] {
             Arc::make_mut(&mut state.segments[at]).deletions = all.clone();
         }
         let dead = [(id(2, 0), 1), (id(2, 1), 1)];
         let applied = step(&mut state, &compact(6, &dead, &[]));
-        assert_eq!(applied, Applied::Effective);
+        assert_eq!(applied, ApplyOutcome::Effective);
         assert_eq!(state.segments.len(), 1);
     }
 
@@ -215,7 +219,7 @@ mod tests {
             deletions: Deletions {
                 generation: 1,
                 rows: 20,
-                bitmap: BitmapPlace::Empty,
+                bitmap: BitmapLocation::Empty,
             },
             ..of_rows(6, 0, 19)
         };
@@ -267,7 +271,7 @@ mod tests {
             let mut state = merging();
             let before = state.clone();
             let applied = step(&mut state, &entry);
-            assert!(matches!(applied, Applied::NoOp(_)), "{what}");
+            assert!(matches!(applied, ApplyOutcome::NoOp(_)), "{what}");
             assert_eq!(state.segments, before.segments, "{what}");
             assert_eq!(
                 (state.claims, state.merging),
@@ -306,23 +310,23 @@ mod tests {
             }
             other => other,
         };
-        assert_eq!(step(&mut state, &flushed), Applied::Effective);
+        assert_eq!(step(&mut state, &flushed), ApplyOutcome::Effective);
         let stale = step(&mut state, &compact(6, &taken(), &[of_rows(6, 0, 19)]));
         assert_eq!(
             stale,
-            Applied::NoOp("the deletions of an input have changed")
+            ApplyOutcome::NoOp("the deletions of an input have changed")
         );
         let moved = [(id(2, 0), 2), (id(2, 1), 0)];
         let known = Segment {
             deletions: Deletions {
                 generation: 1,
                 rows: 2,
-                bitmap: BitmapPlace::Inline("x".to_owned()),
+                bitmap: BitmapLocation::Inline("x".to_owned()),
             },
             ..of_rows(6, 0, 19)
         };
         let applied = step(&mut state, &compact(6, &moved, &[known]));
-        assert_eq!(applied, Applied::Effective);
+        assert_eq!(applied, ApplyOutcome::Effective);
     }
 
     #[test]
@@ -332,10 +336,10 @@ mod tests {
         let mut late = deletion(2, 0);
         late.base = 1;
         let entry = flush(7, 3, vec![segment(7, 0)], vec![late]);
-        assert!(matches!(step(&mut state, &entry), Applied::NoOp(_)));
+        assert!(matches!(step(&mut state, &entry), ApplyOutcome::NoOp(_)));
         assert!(state.claims.contains_key(&WalSeq(7)));
         let again = flush(7, 3, vec![segment(7, 0)], vec![deletion(6, 0)]);
-        assert_eq!(step(&mut state, &again), Applied::Effective);
+        assert_eq!(step(&mut state, &again), ApplyOutcome::Effective);
     }
 
     #[test]
@@ -350,7 +354,7 @@ mod tests {
         ] {
             let before = (state.claims.clone(), state.merging.clone());
             assert!(
-                matches!(step(&mut state, &entry), Applied::NoOp(_)),
+                matches!(step(&mut state, &entry), ApplyOutcome::NoOp(_)),
                 "{what}"
             );
             assert_eq!(
@@ -360,11 +364,11 @@ mod tests {
             );
         }
         let other = claim(ClaimKind::Compact, &[id(3, 0)]);
-        assert_eq!(step(&mut state, &other), Applied::Effective);
+        assert_eq!(step(&mut state, &other), ApplyOutcome::Effective);
         let abort = Entry::Abort { claim: WalSeq(6) };
-        assert_eq!(step(&mut state, &abort), Applied::Effective);
+        assert_eq!(step(&mut state, &abort), ApplyOutcome::Effective);
         assert!(!state.is_merging(id(2, 0)) && state.is_merging(id(3, 0)));
         let late = step(&mut state, &compact(6, &taken(), &[of_rows(6, 0, 19)]));
-        assert_eq!(late, Applied::NoOp("the claim is not active"));
+        assert_eq!(late, ApplyOutcome::NoOp("the claim is not active"));
     }
 }

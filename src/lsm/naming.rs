@@ -6,7 +6,7 @@
 //! server may complete it.
 
 use super::State;
-use super::state::Life;
+use super::state::Lifecycle;
 
 /// The step that a name and its log still need before they agree.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -23,8 +23,8 @@ pub enum Step {
 /// `restores`: the record was written by an undelete.
 pub fn next_step(record: u64, restores: bool, state: &State) -> Step {
     match state.life {
-        Life::Live => Step::Serve,
-        Life::Dropped if restores && state.restored_by() < record => Step::Revive(record),
-        Life::Dropped | Life::Reaped => Step::FreeName(record.saturating_add(1)),
+        Lifecycle::Live => Step::Serve,
+        Lifecycle::Dropped if restores && state.restored_by() < record => Step::Revive(record),
+        Lifecycle::Dropped | Lifecycle::Reaped => Step::FreeName(record.saturating_add(1)),
     }
 }

@@ -17,7 +17,7 @@ const CROWD_MIN: usize = 3;
 const LEVEL_BYTES: u64 = 64 << 10;
 /// Merge bytes justified by one read of an extra segment. That read costs about 60 microseconds and merges run at 35
 /// MB/s; query time is weighted tenfold, because merges run in the background.
-const BYTES_A_READ: u64 = 20 << 10;
+const BYTES_PER_READ: u64 = 20 << 10;
 /// Minimum reads of one state before they trigger a merge.
 const READS_MIN: u64 = 1_000;
 /// Cap on byte counts in cost comparisons.
@@ -220,13 +220,13 @@ pub fn pick_small(state: &State, policy: &Policy, skipped: &BTreeSet<SegmentId>)
 
 /// Number of reads at which their overhead equals the cost of [`pick_small`]. Merging at that point costs at most twice
 /// the optimum (ski rental). `None` if there is nothing to merge.
-pub fn reads_that_pay(state: &State, policy: &Policy) -> Option<u64> {
+pub fn break_even_reads(state: &State, policy: &Policy) -> Option<u64> {
     let segments = state.segments.iter().map(|segment| Shape::of(segment));
     let small: Vec<Shape> = segments.filter(|shape| !policy.is_whole(shape)).collect();
     let saved = small.len().checked_sub(1).filter(|saved| *saved > 0)? as u64;
     let bytes = small.iter().map(|shape| shape.live_bytes);
     let bytes = bytes.fold(0, u64::saturating_add);
-    Some((bytes / BYTES_A_READ / saved).max(READS_MIN))
+    Some((bytes / BYTES_PER_READ / saved).max(READS_MIN))
 }
 
 /// Number of segments under half the target size.
@@ -417,12 +417,12 @@ mod tests {
     fn segments_that_are_too_few_for_a_merge_pay_for_it_by_their_reads() {
         let none = BTreeSet::new();
         for alone in [state(&[(400, 0)]), state(&[(400, 0), (6_000, 0)])] {
-            assert_eq!(reads_that_pay(&alone, &POLICY), None);
+            assert_eq!(break_even_reads(&alone, &POLICY), None);
             assert_eq!(pick_small(&alone, &POLICY, &none), None);
         }
         let three = state(&[(400, 0), (6_000, 0), (4_000, 0), (10, 0)]);
         assert_eq!(picked(&three), None);
-        assert_eq!(reads_that_pay(&three, &POLICY), Some(READS_MIN));
+        assert_eq!(break_even_reads(&three, &POLICY), Some(READS_MIN));
         let job = pick_small(&three, &POLICY, &none).expect("three are small");
         let ids: Vec<u64> = job.inputs.iter().map(|id| id.claim.0).collect();
         assert_eq!((ids, job.reason), (vec![1, 3, 4], Reason::Reads));
@@ -433,7 +433,10 @@ mod tests {
             ..POLICY
         };
         let two = state(&[(2_000_000, 0), (2_000_000, 0)]);
-        assert_eq!(reads_that_pay(&two, &large), Some(400_000_000 / (20 << 10)));
+        assert_eq!(
+            break_even_reads(&two, &large),
+            Some(400_000_000 / (20 << 10))
+        );
     }
 
     #[test]

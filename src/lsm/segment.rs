@@ -60,8 +60,8 @@ impl Segment {
     /// The segment's files, including its deletion bitmap if stored separately.
     pub fn objects(&self) -> impl Iterator<Item = &ObjectRef> {
         let deletions = match &self.deletions.bitmap {
-            BitmapPlace::Stored(object) => Some(object),
-            BitmapPlace::Empty | BitmapPlace::Inline(_) => None,
+            BitmapLocation::Stored(object) => Some(object),
+            BitmapLocation::Empty | BitmapLocation::Inline(_) => None,
         };
         [&self.parquet, &self.index].into_iter().chain(deletions)
     }
@@ -76,7 +76,7 @@ pub struct Deletions {
     /// Number of deleted rows.
     pub rows: u64,
     /// The deleted row numbers.
-    pub bitmap: BitmapPlace,
+    pub bitmap: BitmapLocation,
 }
 
 impl Deletions {
@@ -93,7 +93,7 @@ impl Deletions {
     rename_all = "snake_case",
     deny_unknown_fields
 )]
-pub enum BitmapPlace {
+pub enum BitmapLocation {
     /// No bitmap: the set is empty.
     #[default]
     Empty,
@@ -114,7 +114,7 @@ pub struct DeletionUpdate {
     /// Total number of deleted rows after the update.
     pub rows: u64,
     /// The complete deletion bitmap after the update.
-    pub bitmap: BitmapPlace,
+    pub bitmap: BitmapLocation,
 }
 
 /// A new index file for an existing segment; the rows and their order are unchanged.

@@ -4,7 +4,9 @@
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
-use crate::types::settings::{Merging, MergingChange, Pinning, Settings, SettingsChange};
+use crate::types::settings::{
+    MergeSettings, MergeSettingsChange, Pinning, Settings, SettingsChange,
+};
 
 const READ_ONLY: &str = "read_only";
 const PINNING: &str = "pinning";
@@ -21,7 +23,7 @@ pub fn of_config(config: &BTreeMap<String, String>) -> Settings {
     Settings {
         read_only: is_on(READ_ONLY),
         pinning: parsed(config, PINNING).map(|replicas| Pinning { replicas }),
-        merging: Merging {
+        merging: MergeSettings {
             enabled: parsed(config, MERGE),
             max_segments: parsed(config, MAX_SEGMENTS),
             dead_rows: parsed(config, DEAD_ROWS),
@@ -45,7 +47,7 @@ pub fn to_config(change: SettingsChange) -> BTreeMap<String, Option<String>> {
         let value = pinning.map(|pinning| pinning.replicas.to_string());
         settings.insert(PINNING.to_owned(), value);
     }
-    let MergingChange {
+    let MergeSettingsChange {
         enabled,
         max_segments,
         dead_rows,
@@ -106,7 +108,7 @@ mod tests {
     #[test]
     fn settings_of_merges_come_back_and_are_left_to_the_servers_again() {
         let mut config = BTreeMap::new();
-        let mut apply = |merging: MergingChange| {
+        let mut apply = |merging: MergeSettingsChange| {
             let change = SettingsChange {
                 merging,
                 ..SettingsChange::default()
@@ -119,26 +121,26 @@ mod tests {
             }
             of_config(&config).merging
         };
-        let set = MergingChange {
+        let set = MergeSettingsChange {
             enabled: Some(Some(false)),
             max_segments: Some(Some(4)),
             dead_rows: Some(Some(u64::MAX)),
             dead_percent: None,
         };
-        let mut expected = Merging {
+        let mut expected = MergeSettings {
             enabled: Some(false),
             max_segments: Some(4),
             dead_rows: Some(u64::MAX),
             dead_percent: None,
         };
         assert_eq!(apply(set), expected);
-        let again = MergingChange {
+        let again = MergeSettingsChange {
             enabled: Some(None),
             dead_percent: Some(Some(7)),
-            ..MergingChange::default()
+            ..MergeSettingsChange::default()
         };
         (expected.enabled, expected.dead_percent) = (None, Some(7));
         assert_eq!(apply(again), expected);
-        assert_eq!(apply(MergingChange::default()), expected);
+        assert_eq!(apply(MergeSettingsChange::default()), expected);
     }
 }

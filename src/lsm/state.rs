@@ -61,7 +61,7 @@ pub struct PinState {
 /// The lifecycle stage of a namespace.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Life {
+pub enum Lifecycle {
     /// Serving requests.
     #[default]
     Live,
@@ -86,7 +86,7 @@ pub struct State {
     /// Time of the newest entry, by its writer's clock; informational.
     pub written_at: Timestamp,
     /// The lifecycle stage.
-    pub life: Life,
+    pub life: Lifecycle,
     /// The schema.
     pub schema: Arc<NamespaceSchema>,
     /// Settings of the namespace.
@@ -125,7 +125,7 @@ pub struct State {
 
 /// The outcome of applying an entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Applied {
+pub enum ApplyOutcome {
     /// The entry took effect.
     Effective,
     /// The entry is in the log but had no effect: the commit was late or lost a race.
@@ -155,7 +155,7 @@ impl State {
             rotation,
             created_at: Timestamp(0),
             written_at: Timestamp(0),
-            life: Life::Live,
+            life: Lifecycle::Live,
             schema: Arc::default(),
             config: BTreeMap::new(),
             flushed_seq: WalSeq(0),
@@ -233,20 +233,20 @@ impl State {
     }
 
     /// Looks up whether a batch was committed; `from` is the earliest sequence it could have.
-    pub fn find_batch(&self, id: Id16, from: WalSeq) -> BatchFate {
+    pub fn find_batch(&self, id: Id16, from: WalSeq) -> BatchStatus {
         if let Some((seq, _)) = self.batches.iter().rev().find(|(_, batch)| *batch == id) {
-            BatchFate::Committed(*seq)
+            BatchStatus::Committed(*seq)
         } else if self.batches_from <= from {
-            BatchFate::Absent
+            BatchStatus::Absent
         } else {
-            BatchFate::Forgotten
+            BatchStatus::Forgotten
         }
     }
 
     /// Applies the entry of slot `seq + 1`.
     ///
     /// Errors: `Corrupted` if the slot is not the next one or violates an invariant; the state must then be discarded.
-    pub fn apply(&mut self, header: &SlotHeader, entry: &Entry) -> Result<Applied> {
+    pub fn apply(&mut self, header: &SlotHeader, entry: &Entry) -> Result<ApplyOutcome> {
         let expected = (self.seq.next(), self.next_slot());
         if (header.seq, header.slot) != expected {
             return Err(Error::corrupted(format!(
@@ -291,9 +291,9 @@ impl State {
         self.slot_hash = header.link.and_then(|link| link.hash);
     }
 
-    fn apply_entry(&mut self, header: &SlotHeader, entry: &Entry) -> Applied {
-        if self.life == Life::Reaped {
-            return Applied::NoOp("the namespace is gone");
+    fn apply_entry(&mut self, header: &SlotHeader, entry: &Entry) -> ApplyOutcome {
+        if self.life == Lifecycle::Reaped {
+            return ApplyOutcome::NoOp("the namespace is gone");
         }
         match entry {
             Entry::Init {
@@ -302,15 +302,15 @@ impl State {
             } => self.apply_init(header, *created_at_ms, *rotation),
             Entry::Write(write) => {
                 let applied = self.apply_schema(write.schema.as_ref());
-                if applied == Applied::Effective {
+                if applied == ApplyOutcome::Effective {
                     self.remember_keyed(header.seq, &write.keyed);
                 }
                 applied
             }
             Entry::Claim { claim, inputs } => self.apply_claim(header.seq, *claim, inputs),
             Entry::Abort { claim } => match self.end_claim(*claim) {
-                Some(_) => Applied::Effective,
-                None => Applied::NoOp("the claim is not active"),
+                Some(_) => ApplyOutcome::Effective,
+                None => ApplyOutcome::NoOp("the claim is not active"),
             },
             Entry::Flush {
                 claim,
@@ -329,33 +329,33 @@ impl State {
             Entry::Configure { settings, .. } => self.apply_configure(settings),
             Entry::Pin { id, at, owner } => self.apply_pin(header, *id, *at, owner),
             Entry::Unpin { id } => match self.pins.remove(id) {
-                Some(_) => Applied::Effective,
-                None => Applied::NoOp("there is no such pin"),
+                Some(_) => ApplyOutcome::Effective,
+                None => ApplyOutcome::NoOp("there is no such pin"),
             },
             Entry::Truncate { floor, retained } => self.apply_truncate(*floor, retained),
-            Entry::Drop { .. } => self.change_life(Life::Live, Life::Dropped),
+            Entry::Drop { .. } => self.change_life(Lifecycle::Live, Lifecycle::Dropped),
             Entry::Undrop { record } => self.apply_undrop(*record),
-            Entry::Reap => self.change_life(Life::Dropped, Life::Reaped),
+            Entry::Reap => self.change_life(Lifecycle::Dropped, Lifecycle::Reaped),
             Entry::SetLevel { level } => {
                 self.level = self.level.max(*level);
-                Applied::Effective
+                ApplyOutcome::Effective
             }
             Entry::Lost { schema, .. } => self.apply_schema(schema.as_ref()),
         }
     }
 
     /// Checks that the namespace is writable, then installs the entry's schema, if any.
-    fn apply_schema(&mut self, schema: Option<&Arc<NamespaceSchema>>) -> Applied {
-        if self.life != Life::Live {
-            return Applied::NoOp("the namespace is dropped");
+    fn apply_schema(&mut self, schema: Option<&Arc<NamespaceSchema>>) -> ApplyOutcome {
+        if self.life != Lifecycle::Live {
+            return ApplyOutcome::NoOp("the namespace is dropped");
         }
         if self.settings().read_only {
-            return Applied::NoOp("the namespace is read-only");
+            return ApplyOutcome::NoOp("the namespace is read-only");
         }
         if let Some(schema) = schema {
             self.schema = Arc::clone(schema);
         }
-        Applied::Effective
+        ApplyOutcome::Effective
     }
 
     fn apply_init(
@@ -363,18 +363,18 @@ impl State {
         header: &SlotHeader,
         created_at_ms: i64,
         rotation: Option<Rotation>,
-    ) -> Applied {
+    ) -> ApplyOutcome {
         if header.seq != WalSeq(1) {
-            return Applied::NoOp("the namespace has begun already");
+            return ApplyOutcome::NoOp("the namespace is already initialised");
         }
         self.created_at = Timestamp(created_at_ms);
         self.rotation = rotation.unwrap_or(self.rotation);
-        Applied::Effective
+        ApplyOutcome::Effective
     }
 
-    fn apply_configure(&mut self, settings: &BTreeMap<String, Option<String>>) -> Applied {
-        if self.life != Life::Live {
-            return Applied::NoOp("the namespace is dropped");
+    fn apply_configure(&mut self, settings: &BTreeMap<String, Option<String>>) -> ApplyOutcome {
+        if self.life != Lifecycle::Live {
+            return ApplyOutcome::NoOp("the namespace is dropped");
         }
         for (name, value) in settings {
             match value {
@@ -382,7 +382,7 @@ impl State {
                 None => self.config.remove(name),
             };
         }
-        Applied::Effective
+        ApplyOutcome::Effective
     }
 
     /// Ends a claim and returns its kind, if it was active.
@@ -400,23 +400,23 @@ impl State {
         up_to: WalSeq,
         segments: &[Segment],
         deletions: &[DeletionUpdate],
-    ) -> Applied {
+    ) -> ApplyOutcome {
         if self.claims.get(&claim) != Some(&ClaimKind::Flush) {
-            return Applied::NoOp("the claim is not active");
+            return ApplyOutcome::NoOp("the claim is not active");
         }
         if base != self.flushed_seq {
-            return Applied::NoOp("another flush came first");
+            return ApplyOutcome::NoOp("another flush came first");
         }
         // The entry itself sits at `seq`: it can only cover rows that lie before it.
         if up_to <= self.flushed_seq || up_to >= self.seq {
-            return Applied::NoOp("the flushed range does not lie in the tail");
+            return ApplyOutcome::NoOp("the flushed range does not lie in the tail");
         }
         let in_order = segments.windows(2).all(|pair| pair[0].id < pair[1].id);
         if !in_order || segments.iter().any(|segment| segment.id.claim != claim) {
-            return Applied::NoOp("the segments are not the claim's own");
+            return ApplyOutcome::NoOp("the segments do not belong to the claim");
         }
         let Some(changed) = self.with_deletions(deletions) else {
-            return Applied::NoOp("the deletions of a segment have changed");
+            return ApplyOutcome::NoOp("the deletions of a segment have changed");
         };
         self.segments = changed;
         self.segments.extend(segments.iter().cloned().map(Arc::new));
@@ -429,7 +429,7 @@ impl State {
             .rposition(|block| block.first_seq <= up_to.next())
             .unwrap_or(0);
         self.blocks.drain(..first_needed);
-        Applied::Effective
+        ApplyOutcome::Effective
     }
 
     /// The live segments with their deletions updated; `None` if one was removed or its generation changed.
@@ -449,16 +449,16 @@ impl State {
     }
 
     /// Rows are unaffected, so concurrent deletions do not conflict. A no-op if another build replaced the index file first.
-    fn apply_build(&mut self, claim: WalSeq, built: &IndexUpdate) -> Applied {
+    fn apply_build(&mut self, claim: WalSeq, built: &IndexUpdate) -> ApplyOutcome {
         if self.claims.get(&claim) != Some(&ClaimKind::IndexBuild) {
-            return Applied::NoOp("the claim is not active");
+            return ApplyOutcome::NoOp("the claim is not active");
         }
         let at = self.segment_at(built.segment);
         let Some(live) = at.and_then(|at| self.segments.get_mut(at)) else {
-            return Applied::NoOp("the segment does not live");
+            return ApplyOutcome::NoOp("the segment is not live");
         };
         if live.index.path != built.base {
-            return Applied::NoOp("the segment has another index by now");
+            return ApplyOutcome::NoOp("the segment's index was already replaced");
         }
         let segment = Arc::make_mut(live);
         segment.index = built.index.clone();
@@ -467,7 +467,7 @@ impl State {
         segment.unindexed.clone_from(&built.unindexed);
         segment.texts.clone_from(&built.texts);
         self.end_claim(claim);
-        Applied::Effective
+        ApplyOutcome::Effective
     }
 
     fn segment_at(&self, id: SegmentId) -> Option<usize> {
@@ -483,28 +483,34 @@ impl State {
 
     /// A state can be pinned only while its objects are guaranteed to exist: the state just before this entry, a
     /// retained one, or one that is pinned already.
-    fn apply_pin(&mut self, header: &SlotHeader, id: Id16, at: WalSeq, owner: &str) -> Applied {
+    fn apply_pin(
+        &mut self,
+        header: &SlotHeader,
+        id: Id16,
+        at: WalSeq,
+        owner: &str,
+    ) -> ApplyOutcome {
         let held = at.next() == header.seq
             || self.retained.contains(&at)
             || self.pins.values().any(|pin| pin.at == at);
         if !held || self.pins.contains_key(&id) {
-            return Applied::NoOp("the state is not retained");
+            return ApplyOutcome::NoOp("the state is not retained");
         }
         let owner = owner.to_owned();
         self.pins.insert(id, PinState { at, owner });
-        Applied::Effective
+        ApplyOutcome::Effective
     }
 
-    fn apply_truncate(&mut self, floor: Option<u64>, retained: &[WalSeq]) -> Applied {
+    fn apply_truncate(&mut self, floor: Option<u64>, retained: &[WalSeq]) -> ApplyOutcome {
         let oldest_needed = self.blocks.first().map_or(0, |block| block.number);
         if floor.is_some_and(|floor| floor >= oldest_needed) {
-            return Applied::NoOp("the blocks are still needed");
+            return ApplyOutcome::NoOp("the blocks are still needed");
         }
         // A released manifest stays released even if listed again: it may already be deleted.
         let may_stay = |seq: &WalSeq| *seq < self.seq && self.retains(*seq);
         let retained: BTreeSet<WalSeq> = retained.iter().copied().filter(may_stay).collect();
         if retained.last() < self.retained.last() {
-            return Applied::NoOp("a newer truncation came first");
+            return ApplyOutcome::NoOp("a newer truncation came first");
         }
         // The entry's `floor` is the last deletable block, the state's is the first retained one. It never decreases, so
         // a stale truncation is harmless.
@@ -512,7 +518,7 @@ impl State {
             self.floor = self.floor.max(floor.saturating_add(1));
         }
         self.retained = retained;
-        Applied::Effective
+        ApplyOutcome::Effective
     }
 
     /// Whether the manifest at `seq` has not been released by a truncation.
@@ -522,17 +528,17 @@ impl State {
     }
 
     /// Whether the manifest at `seq` may be deleted: no future state retains it or can pin it.
-    pub fn has_given_up(&self, seq: WalSeq) -> bool {
+    pub fn has_released(&self, seq: WalSeq) -> bool {
         !self.retains(seq) && !self.pins.values().any(|pin| pin.at == seq)
     }
 
     /// An undelete whose record was already applied is stale, and must not undo a later drop.
-    fn apply_undrop(&mut self, record: Option<u64>) -> Applied {
+    fn apply_undrop(&mut self, record: Option<u64>) -> ApplyOutcome {
         if record.is_some_and(|record| self.restored_by() >= record) {
-            return Applied::NoOp("the namespace was restored by this record or a later one");
+            return ApplyOutcome::NoOp("the namespace was restored by this record or a later one");
         }
-        let applied = self.change_life(Life::Dropped, Life::Live);
-        if applied == Applied::Effective {
+        let applied = self.change_life(Lifecycle::Dropped, Lifecycle::Live);
+        if applied == ApplyOutcome::Effective {
             self.restored = record.or(self.restored);
         }
         applied
@@ -543,12 +549,12 @@ impl State {
         self.restored.unwrap_or(0)
     }
 
-    fn change_life(&mut self, from: Life, to: Life) -> Applied {
+    fn change_life(&mut self, from: Lifecycle, to: Lifecycle) -> ApplyOutcome {
         if self.life != from {
-            return Applied::NoOp("the namespace is not in the state this changes");
+            return ApplyOutcome::NoOp("the namespace is in the wrong lifecycle stage");
         }
         self.life = to;
-        Applied::Effective
+        ApplyOutcome::Effective
     }
 
     fn remember_batch(&mut self, seq: WalSeq, entry: &Entry) {
@@ -580,7 +586,7 @@ fn anchor_of_block(block: &Block) -> Anchor {
 
 /// The commit status of a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum BatchFate {
+pub enum BatchStatus {
     /// Committed at this sequence.
     Committed(WalSeq),
     /// Definitely not in the log.

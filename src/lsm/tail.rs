@@ -20,7 +20,7 @@ use std::sync::{Arc, OnceLock};
 use arrow::array::{Array, ArrayRef, RecordBatch};
 use parking_lot::{Mutex, RwLock};
 
-use super::places::{Place, Places};
+use super::id_index::{IdIndex, IdLocation};
 use super::weight;
 use crate::error::{Error, Result};
 use crate::rows;
@@ -37,31 +37,31 @@ const ALIVE: u64 = u64::MAX;
 pub struct Chunk {
     first_ordinal: u64,
     rows: RecordBatch,
-    born: Born,
+    born: InsertSeqs,
     /// The delete sequence of each row; allocated on the first delete.
     dead: OnceLock<Box<[AtomicU64]>>,
-    derived: Derived,
+    derived: TextIndexCache,
 }
 
 /// The insert sequences of a chunk's rows.
 #[derive(Debug)]
-enum Born {
+enum InsertSeqs {
     /// All rows come from the same entry.
-    Together(u64),
-    Each(Box<[u64]>),
+    Uniform(u64),
+    PerRow(Box<[u64]>),
 }
 
 /// Text indexes of a chunk, built lazily by readers.
 #[derive(Default)]
-struct Derived {
+struct TextIndexCache {
     made: Mutex<BTreeMap<(AttrId, Analysis), Arc<dyn Any + Send + Sync>>>,
     /// Total size of the indexes.
     bytes: AtomicU64,
 }
 
-impl fmt::Debug for Derived {
+impl fmt::Debug for TextIndexCache {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Derived").finish_non_exhaustive()
+        f.debug_struct("TextIndexCache").finish_non_exhaustive()
     }
 }
 
@@ -70,9 +70,9 @@ impl Chunk {
         Self {
             first_ordinal,
             rows,
-            born: Born::Together(born.0),
+            born: InsertSeqs::Uniform(born.0),
             dead: OnceLock::new(),
-            derived: Derived::default(),
+            derived: TextIndexCache::default(),
         }
     }
 
@@ -112,8 +112,8 @@ impl Chunk {
 
     fn memory_bytes(&self) -> u64 {
         let born = match &self.born {
-            Born::Together(_) => 0,
-            Born::Each(each) => size_of_val::<[u64]>(each),
+            InsertSeqs::Uniform(_) => 0,
+            InsertSeqs::PerRow(each) => size_of_val::<[u64]>(each),
         };
         let dead = self.dead.get().map_or(0, |_| self.dead_bytes());
         (rows::memory_bytes(&self.rows) + born + dead + size_of::<Self>()) as u64
@@ -126,8 +126,8 @@ impl Chunk {
 
     fn born_at(&self, row: usize) -> u64 {
         match &self.born {
-            Born::Together(seq) => *seq,
-            Born::Each(each) => each[row],
+            InsertSeqs::Uniform(seq) => *seq,
+            InsertSeqs::PerRow(each) => each[row],
         }
     }
 
@@ -176,9 +176,9 @@ impl Chunk {
         Ok(Some(Self {
             first_ordinal,
             rows: batch,
-            born: Born::Each(rows.iter().map(|row| self.born_at(*row as usize)).collect()),
+            born: InsertSeqs::PerRow(rows.iter().map(|row| self.born_at(*row as usize)).collect()),
             dead: OnceLock::new(),
-            derived: Derived::default(),
+            derived: TextIndexCache::default(),
         }))
     }
 
@@ -191,21 +191,21 @@ impl Chunk {
         Ok(Self {
             first_ordinal: left.first_ordinal,
             rows,
-            born: Born::Each(each().map(|(chunk, row)| chunk.born_at(row)).collect()),
+            born: InsertSeqs::PerRow(each().map(|(chunk, row)| chunk.born_at(row)).collect()),
             dead: match has_dead {
                 true => OnceLock::from(each().map(died).collect::<Box<[_]>>()),
                 false => OnceLock::new(),
             },
-            derived: Derived::default(),
+            derived: TextIndexCache::default(),
         })
     }
 }
 
 /// Ids written or deleted in the tail, in log order. Appended to while views share it.
 #[derive(Debug, Default)]
-pub struct Touched(RwLock<Vec<(WalSeq, ArrayRef)>>);
+pub struct TouchedIds(RwLock<Vec<(WalSeq, ArrayRef)>>);
 
-impl Touched {
+impl TouchedIds {
     /// Returns the sequence and id column of the entries with `after < seq <= up_to`.
     pub fn between(&self, after: WalSeq, up_to: WalSeq) -> Vec<(WalSeq, ArrayRef)> {
         let all = self.0.read();
@@ -229,7 +229,7 @@ impl Touched {
 
 /// The result of looking up an id in the tail.
 #[derive(Debug, Clone)]
-pub enum Latest {
+pub enum TailLookup {
     /// The current document, as a one-row batch.
     Document(RecordBatch),
     /// A tombstone.
@@ -252,7 +252,7 @@ pub struct TailView {
     /// Memory usage in bytes.
     pub memory_bytes: u64,
     /// Ids touched after the last flush.
-    pub touched: Arc<Touched>,
+    pub touched: Arc<TouchedIds>,
 }
 
 impl TailView {
@@ -282,8 +282,8 @@ impl TailView {
 #[derive(Debug, Default)]
 pub struct Tail {
     chunks: Vec<Arc<Chunk>>,
-    places: Places,
-    touched: Arc<Touched>,
+    places: IdIndex,
+    touched: Arc<TouchedIds>,
     live_rows: u64,
     next_ordinal: u64,
     live_bytes: u64,
@@ -366,7 +366,7 @@ impl Tail {
         let old = std::mem::take(self);
         let rest = old.touched.between(up_to, WalSeq(u64::MAX));
         self.touched_bytes = rest.iter().map(|(_, ids)| weight::ids(ids)).sum();
-        self.touched = Arc::new(Touched(RwLock::new(rest)));
+        self.touched = Arc::new(TouchedIds(RwLock::new(rest)));
         self.places = old.places;
         self.places.forget(up_to);
         for chunk in &old.chunks {
@@ -411,15 +411,15 @@ impl Tail {
     /// Looks up an id.
     ///
     /// Errors: `Internal` if the row cannot be copied.
-    pub fn get(&self, id: &DocId) -> Result<Latest> {
+    pub fn get(&self, id: &DocId) -> Result<TailLookup> {
         let id = id.as_id_ref();
         let place = self.places.find(id, |row| has_id(&self.chunks, row, id));
         match place {
-            None => Ok(Latest::Unknown),
-            Some(Place::Gone(_)) => Ok(Latest::Deleted),
-            Some(Place::Row(ordinal)) => match locate(&self.chunks, ordinal) {
+            None => Ok(TailLookup::Unknown),
+            Some(IdLocation::Gone(_)) => Ok(TailLookup::Deleted),
+            Some(IdLocation::Row(ordinal)) => match locate(&self.chunks, ordinal) {
                 Some((chunk, row)) => {
-                    rows::take_rows(&chunk.rows, &[row as u32]).map(Latest::Document)
+                    rows::take_rows(&chunk.rows, &[row as u32]).map(TailLookup::Document)
                 }
                 None => Err(Error::internal("a row of the tail is not in its chunk")),
             },

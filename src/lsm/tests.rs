@@ -89,12 +89,12 @@ fn tail_after_a_flush_keeps_what_came_later_and_old_views_see_what_they_saw() {
     );
     let known = |id| tail.get(&DocId::Uint(id)).expect("a row");
     assert!(
-        matches!(known(1), Latest::Unknown),
+        matches!(known(1), TailLookup::Unknown),
         "its deletion is in a bitmap now"
     );
-    assert!(matches!(known(2), Latest::Document(_)));
-    assert!(matches!(known(3), Latest::Unknown));
-    assert!(matches!(known(4), Latest::Deleted));
+    assert!(matches!(known(2), TailLookup::Document(_)));
+    assert!(matches!(known(3), TailLookup::Unknown));
+    assert!(matches!(known(4), TailLookup::Deleted));
 
     tail.forget(WalSeq(5), &schema).expect("forgotten");
     assert!(!tail.view(WalSeq(5)).is_touched());
@@ -155,7 +155,7 @@ pub(crate) fn segment(claim: u64, n: u32) -> Segment {
 }
 
 /// Applies an entry as the next slot.
-pub(super) fn step(state: &mut State, entry: &Entry) -> Applied {
+pub(super) fn step(state: &mut State, entry: &Entry) -> ApplyOutcome {
     let header = SlotHeader {
         seq: state.seq.next(),
         slot: state.next_slot(),
@@ -210,7 +210,7 @@ pub(super) fn deletion(claim: u64, base: u32) -> DeletionUpdate {
         },
         base,
         rows: 1,
-        bitmap: BitmapPlace::Inline("x".to_owned()),
+        bitmap: BitmapLocation::Inline("x".to_owned()),
     }
 }
 
@@ -218,10 +218,10 @@ pub(super) fn deletion(claim: u64, base: u32) -> DeletionUpdate {
 fn flush_adds_its_segments_and_raises_the_generation_of_deletions() {
     let mut state = claimed();
     let first = flush(2, 0, vec![segment(2, 0), segment(2, 1)], vec![]);
-    assert_eq!(step(&mut state, &first), Applied::Effective);
+    assert_eq!(step(&mut state, &first), ApplyOutcome::Effective);
     assert_eq!((state.segments.len(), state.flushed_seq), (2, WalSeq(2)));
     let second = flush(3, 2, vec![segment(3, 0)], vec![deletion(2, 0)]);
-    assert_eq!(step(&mut state, &second), Applied::Effective);
+    assert_eq!(step(&mut state, &second), ApplyOutcome::Effective);
     let changed = state.segment(segment(2, 0).id).expect("it lives");
     assert_eq!((changed.deletions.generation, changed.live_rows()), (1, 9));
     assert_eq!(state.segments.len(), 3);
@@ -246,7 +246,7 @@ fn flush_that_does_not_fit_means_nothing_and_its_claim_stays() {
     for (what, entry) in cases {
         let mut state = claimed();
         let applied = step(&mut state, &entry);
-        assert!(matches!(applied, Applied::NoOp(_)), "{what}");
+        assert!(matches!(applied, ApplyOutcome::NoOp(_)), "{what}");
         assert!(
             state.segments.is_empty() && state.claims.len() == 3,
             "{what}"
@@ -260,10 +260,10 @@ fn flush_with_stale_deletions_means_nothing() {
     step(&mut state, &flush(2, 0, vec![segment(2, 0)], vec![]));
     step(&mut state, &flush(3, 2, vec![], vec![deletion(2, 0)]));
     let stale = flush(4, 3, vec![segment(4, 0)], vec![deletion(2, 0)]);
-    assert!(matches!(step(&mut state, &stale), Applied::NoOp(_)));
+    assert!(matches!(step(&mut state, &stale), ApplyOutcome::NoOp(_)));
     assert_eq!(state.segments.len(), 1);
     let fresh = flush(4, 3, vec![segment(4, 0)], vec![deletion(2, 1)]);
-    assert_eq!(step(&mut state, &fresh), Applied::Effective);
+    assert_eq!(step(&mut state, &fresh), ApplyOutcome::Effective);
 }
 
 /// A state with segments 2/0 and 2/1, which lack an index for attribute 7, and index build claims 6 and 7.
@@ -279,7 +279,7 @@ fn unindexed() -> State {
         &mut state,
         &flush(2, 0, vec![without(0), without(1)], vec![]),
     );
-    assert_eq!(applied, Applied::Effective);
+    assert_eq!(applied, ApplyOutcome::Effective);
     for _ in 0..2 {
         step(&mut state, &claim(ClaimKind::IndexBuild));
     }
@@ -313,8 +313,11 @@ fn index_build_replaces_the_index_of_its_segment_alone() {
     let before = state.segments.clone();
     // Deletions of the segment may change meanwhile.
     let flushed = flush(3, 2, vec![], vec![deletion(2, 0)]);
-    assert_eq!(step(&mut state, &flushed), Applied::Effective);
-    assert_eq!(step(&mut state, &build(7, 0, "old0")), Applied::Effective);
+    assert_eq!(step(&mut state, &flushed), ApplyOutcome::Effective);
+    assert_eq!(
+        step(&mut state, &build(7, 0, "old0")),
+        ApplyOutcome::Effective
+    );
     let built = Segment {
         index: object("new7"),
         footer: FooterRef {
@@ -347,18 +350,24 @@ fn index_build_that_does_not_fit_means_nothing_and_its_claim_stays() {
         let mut state = unindexed();
         let before = state.clone();
         assert!(
-            matches!(step(&mut state, &entry), Applied::NoOp(_)),
+            matches!(step(&mut state, &entry), ApplyOutcome::NoOp(_)),
             "{what}"
         );
         assert_eq!(state.segments, before.segments, "{what}");
         assert_eq!(state.claims, before.claims, "{what}");
     }
     let mut state = unindexed();
-    assert_eq!(step(&mut state, &build(6, 0, "old0")), Applied::Effective);
+    assert_eq!(
+        step(&mut state, &build(6, 0, "old0")),
+        ApplyOutcome::Effective
+    );
     let second = step(&mut state, &build(7, 0, "old0"));
-    assert!(matches!(second, Applied::NoOp(_)), "another came first");
+    assert!(
+        matches!(second, ApplyOutcome::NoOp(_)),
+        "another came first"
+    );
     let abort = Entry::Abort { claim: WalSeq(6) };
-    assert!(matches!(step(&mut state, &abort), Applied::NoOp(_)));
+    assert!(matches!(step(&mut state, &abort), ApplyOutcome::NoOp(_)));
 }
 
 #[test]
@@ -369,20 +378,32 @@ fn truncation_never_retains_again_what_an_earlier_one_gave_up() {
         retained: retained.iter().copied().map(WalSeq).collect(),
     };
     let retained = |state: &State| state.retained.iter().map(|seq| seq.0).collect::<Vec<_>>();
-    assert_eq!(step(&mut state, &truncate(&[1, 2, 3])), Applied::Effective);
-    assert_eq!(step(&mut state, &truncate(&[2, 3])), Applied::Effective);
-    assert!(state.has_given_up(WalSeq(1)) && !state.has_given_up(WalSeq(2)));
+    assert_eq!(
+        step(&mut state, &truncate(&[1, 2, 3])),
+        ApplyOutcome::Effective
+    );
+    assert_eq!(
+        step(&mut state, &truncate(&[2, 3])),
+        ApplyOutcome::Effective
+    );
+    assert!(state.has_released(WalSeq(1)) && !state.has_released(WalSeq(2)));
     // A stale truncation, based on a listing from before the second one.
-    assert_eq!(step(&mut state, &truncate(&[1, 2, 3])), Applied::Effective);
+    assert_eq!(
+        step(&mut state, &truncate(&[1, 2, 3])),
+        ApplyOutcome::Effective
+    );
     assert_eq!(retained(&state), [2, 3]);
     let stale = step(&mut state, &truncate(&[1, 2]));
-    assert!(matches!(stale, Applied::NoOp(_)), "its newest is older");
+    assert!(
+        matches!(stale, ApplyOutcome::NoOp(_)),
+        "its newest is older"
+    );
     assert_eq!(retained(&state), [2, 3]);
     let pin = |at| Entry::Pin {
         id: Id16(u128::from(at)),
         at: WalSeq(at),
         owner: "test".to_owned(),
     };
-    assert!(matches!(step(&mut state, &pin(1)), Applied::NoOp(_)));
-    assert_eq!(step(&mut state, &pin(2)), Applied::Effective);
+    assert!(matches!(step(&mut state, &pin(1)), ApplyOutcome::NoOp(_)));
+    assert_eq!(step(&mut state, &pin(2)), ApplyOutcome::Effective);
 }

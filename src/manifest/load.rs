@@ -3,7 +3,7 @@
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::{manifest as codec, path};
 use crate::lsm::State;
-use crate::store::{Bucket, Listed, read_proved};
+use crate::store::{Bucket, ListEntry, read_verified};
 use crate::types::{NamespaceId, WalSeq};
 
 /// The source of a loaded state.
@@ -17,14 +17,14 @@ pub enum Origin {
 
 /// Restrictions on the manifests to load.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Wanted {
+pub struct LoadOptions {
     /// Exclusive upper bound on the sequence.
     pub below: Option<WalSeq>,
     /// Whether the `head` copy may substitute for a corrupt manifest.
     pub head: bool,
 }
 
-impl Wanted {
+impl LoadOptions {
     /// No restrictions.
     pub const ANY: Self = Self {
         below: None,
@@ -34,7 +34,7 @@ impl Wanted {
 
 /// The result of loading manifests.
 #[derive(Debug, Default)]
-pub struct Found<T> {
+pub struct LoadOutcome<T> {
     /// The states.
     pub states: T,
     /// Errors for the corrupt manifests that were skipped, newest first.
@@ -48,9 +48,9 @@ pub struct Found<T> {
 pub async fn load_newest(
     bucket: &dyn Bucket,
     id: NamespaceId,
-    wanted: Wanted,
-) -> Result<Found<Option<(State, Origin)>>> {
-    let Found { states, damaged } = newest(bucket, id, 1, wanted.below).await?;
+    wanted: LoadOptions,
+) -> Result<LoadOutcome<Option<(State, Origin)>>> {
+    let LoadOutcome { states, damaged } = newest(bucket, id, 1, wanted.below).await?;
     let mut newest = states.into_iter().next();
     let mut origin = Origin::Manifest;
     if !damaged.is_empty()
@@ -59,10 +59,10 @@ pub async fn load_newest(
         && newest.as_ref().is_none_or(|known| known.seq < copy.seq)
         && wanted.below.is_none_or(|below| copy.seq < below)
     {
-        tracing::warn!(namespace = %id, seq = %copy.seq, "the copy of a damaged manifest is read");
+        tracing::warn!(namespace = %id, seq = %copy.seq, "manifest is damaged, using its head copy");
         (newest, origin) = (Some(copy), Origin::Head);
     }
-    Ok(Found {
+    Ok(LoadOutcome {
         states: newest.map(|state| (state, origin)),
         damaged,
     })
@@ -78,9 +78,9 @@ async fn newest(
     id: NamespaceId,
     count: usize,
     below: Option<WalSeq>,
-) -> Result<Found<Vec<State>>> {
-    let mut found: Found<Vec<State>> = Found::default();
-    for Listed { key, .. } in bucket.list(&path::manifest_prefix(id), None, None).await? {
+) -> Result<LoadOutcome<Vec<State>>> {
+    let mut found: LoadOutcome<Vec<State>> = LoadOutcome::default();
+    for ListEntry { key, .. } in bucket.list(&path::manifest_prefix(id), None, None).await? {
         if found.states.len() == count {
             break;
         }
@@ -108,7 +108,7 @@ async fn load_one(
         return Ok(None);
     }
     let decode = |bytes: bytes::Bytes| codec::decode(key, Some(seq), &bytes);
-    let read = read_proved(key, || bucket.get(key), decode);
+    let read = read_verified(key, || bucket.get(key), decode);
     Ok(read.await?.found())
 }
 
@@ -116,7 +116,7 @@ async fn load_one(
 async fn load_head(bucket: &dyn Bucket, id: NamespaceId) -> Result<Option<State>> {
     let key = path::head(id);
     let decode = |bytes: bytes::Bytes| codec::decode(&key, None, &bytes);
-    match read_proved(&key, || bucket.get(&key), decode).await {
+    match read_verified(&key, || bucket.get(&key), decode).await {
         Ok(read) => Ok(read.found()),
         Err(error) if error.kind() == ErrorKind::Corrupted => Ok(None),
         Err(error) => Err(error),

@@ -6,5 +6,5 @@
 mod load;
 mod write;
 
-pub use load::{Found, Origin, Wanted, load_at, load_newest};
-pub use write::{Written, write};
+pub use load::{LoadOptions, LoadOutcome, Origin, load_at, load_newest};
+pub use write::{WriteStatus, write};

@@ -7,12 +7,12 @@ use crate::format::record::{self, Hint};
 use crate::format::{manifest as codec, path};
 use crate::lsm::State;
 use crate::runtime::{FailPoint, failpoint};
-use crate::store::{Bucket, Resolved, create_once};
+use crate::store::{Bucket, Ownership, create_once};
 use crate::types::{NamespaceId, NamespaceName};
 
 /// The outcome of writing a manifest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Written {
+pub enum WriteStatus {
     /// The manifest exists with the expected content.
     Done,
     /// The manifest exists with different content: two nodes disagree about the same state.
@@ -28,7 +28,7 @@ pub async fn write(
     id: NamespaceId,
     name: &NamespaceName,
     state: &State,
-) -> Result<Written> {
+) -> Result<WriteStatus> {
     let bytes = Bytes::from(codec::encode(state));
     let key = path::manifest(id, state.seq);
     let creating = failpoint::reach(FailPoint::C1);
@@ -39,9 +39,9 @@ pub async fn write(
     if creating.after().await.is_some() {
         return Err(Error::outcome_unknown("failpoint c1"));
     }
-    if let Resolved::Other(_) = resolved {
-        tracing::error!(object_key = %key, "manifest differs from the state it stands for");
-        return Ok(Written::Diverged);
+    if let Ownership::Other(_) = resolved {
+        tracing::error!(object_key = %key, "stored manifest diverges from the local state");
+        return Ok(WriteStatus::Diverged);
     }
     let putting = failpoint::reach(FailPoint::C2);
     if putting.before().await.is_some() {
@@ -57,5 +57,5 @@ pub async fn write(
     };
     let hint = Bytes::from(record::encode(&hint));
     bucket.put(&path::name_hint(name), hint).await?;
-    Ok(Written::Done)
+    Ok(WriteStatus::Done)
 }

@@ -9,16 +9,16 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::handle::{Log, Namespace, View};
-use super::write::Tried;
+use super::write::AppendAttempt;
 use crate::error::{Error, Result};
 use crate::lsm::entry::ClaimKind;
-use crate::lsm::{Applied, Entry, State, indexing};
+use crate::lsm::{ApplyOutcome, Entry, State, indexing};
 use crate::types::{WalSeq, limits};
 
 /// Maximum timeout of another worker's claim, in milliseconds on this node's clock.
 pub(super) const PATIENCE_MS_MAX: u64 = 60_000;
 /// Assumed merge rate of the slowest worker, in bytes per millisecond (2 MiB/s).
-const MERGED_BYTES_A_MS: u64 = 2 << 10;
+const MERGED_BYTES_PER_MS: u64 = 2 << 10;
 /// Maximum number of times that revocations double the merge timeout.
 const MERGE_DOUBLINGS_MAX: u32 = 4;
 
@@ -30,7 +30,7 @@ pub(super) struct Claims {
     /// Progress at the last revocation.
     progress: u64,
     /// Consecutive revocations without progress.
-    in_vain: u32,
+    revocations: u32,
 }
 
 impl Claims {
@@ -38,7 +38,7 @@ impl Claims {
     /// revoke each other's claims forever.
     fn patience_ms(&self, base_ms: u64, progress: u64) -> u64 {
         let doublings = if progress == self.progress {
-            self.in_vain.min(16)
+            self.revocations.min(16)
         } else {
             0
         };
@@ -48,11 +48,11 @@ impl Claims {
     }
 
     /// Records a revocation of other nodes' claims.
-    fn note_taken_back(&mut self, progress: u64) {
+    fn note_revoked(&mut self, progress: u64) {
         if self.progress != progress {
-            (self.progress, self.in_vain) = (progress, 0);
+            (self.progress, self.revocations) = (progress, 0);
         }
-        self.in_vain = self.in_vain.saturating_add(1);
+        self.revocations = self.revocations.saturating_add(1);
     }
 }
 
@@ -67,7 +67,7 @@ fn progress(kind: ClaimKind, state: &State) -> u64 {
 }
 
 /// The outcome of trying to acquire a claim.
-pub(super) enum Claimed {
+pub(super) enum ClaimOutcome {
     /// The claim was acquired, with the resulting view.
     Ours(WalSeq, Arc<View>),
     /// There is nothing to do. Holds the flushed seq.
@@ -82,7 +82,7 @@ impl Namespace {
         self: &Arc<Self>,
         kind: ClaimKind,
         is_done: impl Fn(&Log) -> bool,
-    ) -> Result<Claimed> {
+    ) -> Result<ClaimOutcome> {
         let mut slot = self.log.lock().await;
         for _ in 0..limits::LOST_SLOTS_MAX {
             let log = self.take_live_log(&mut slot).await?;
@@ -90,13 +90,13 @@ impl Namespace {
             let (flushed_seq, dead) = (log.state.flushed_seq, self.dead_claims(kind, &log));
             *slot = Some(log);
             if nothing {
-                return Ok(Claimed::Nothing(flushed_seq));
+                return Ok(ClaimOutcome::Nothing(flushed_seq));
             }
             match dead {
                 None => {
                     // Catch up to see the other worker's commit.
                     self.catch_up(&mut slot).await?;
-                    return Ok(Claimed::Busy);
+                    return Ok(ClaimOutcome::Busy);
                 }
                 Some(dead) => {
                     for claim in dead {
@@ -110,14 +110,14 @@ impl Namespace {
                 inputs: Vec::new(),
             };
             match self.append_plain(&mut slot, entry).await? {
-                Tried::Committed(seq, Applied::Effective) => {
-                    return Ok(Claimed::Ours(seq, self.view()));
+                AppendAttempt::Committed(seq, ApplyOutcome::Effective) => {
+                    return Ok(ClaimOutcome::Ours(seq, self.view()));
                 }
-                Tried::Committed(..) | Tried::Again => {}
+                AppendAttempt::Committed(..) | AppendAttempt::Again => {}
             }
         }
         Err(Error::unavailable(format!(
-            "namespace `{}` has faster writers elsewhere",
+            "lost the commit race on namespace `{}` to other servers",
             self.name
         )))
     }
@@ -145,7 +145,7 @@ impl Namespace {
     /// Returns the expired claims to abort, or `None` while any claim is unexpired.
     fn dead_claims(&self, kind: ClaimKind, log: &Log) -> Option<Vec<WalSeq>> {
         let active = self.unless_alive(kind, log)?;
-        self.note_taken_back(kind, &log.state);
+        self.note_revoked(kind, &log.state);
         Some(active)
     }
 
@@ -161,13 +161,14 @@ impl Namespace {
             let first = *claims.seen.entry(*claim).or_insert(Some(now));
             let taken = taken.iter().filter_map(|id| state.segment(*id));
             let bytes: u64 = taken.map(|segment| segment.live_bytes()).sum();
-            let work_ms = bytes / MERGED_BYTES_A_MS;
+            let work_ms = bytes / MERGED_BYTES_PER_MS;
             let base_ms = self
                 .shared
                 .options
                 .claim_patience_ms
                 .saturating_add(work_ms);
-            let patience_ms = base_ms.saturating_mul(1 << claims.in_vain.min(MERGE_DOUBLINGS_MAX));
+            let patience_ms =
+                base_ms.saturating_mul(1 << claims.revocations.min(MERGE_DOUBLINGS_MAX));
             match first {
                 Some(first) if now.saturating_sub(first) < patience_ms => {}
                 _ => dead.push(*claim),
@@ -177,10 +178,10 @@ impl Namespace {
     }
 
     /// Records a revocation of other nodes' claims.
-    pub(super) fn note_taken_back(&self, kind: ClaimKind, state: &State) {
+    pub(super) fn note_revoked(&self, kind: ClaimKind, state: &State) {
         let mut claims = self.claims_of(kind).lock();
         if claims.seen.values().any(Option::is_some) {
-            claims.note_taken_back(progress(kind, state));
+            claims.note_revoked(progress(kind, state));
         }
     }
 
@@ -224,10 +225,10 @@ impl Namespace {
                 return;
             }
             match self.append_plain(&mut slot, Entry::Abort { claim }).await {
-                Ok(Tried::Again) => {}
-                Ok(Tried::Committed(..)) => return,
+                Ok(AppendAttempt::Again) => {}
+                Ok(AppendAttempt::Committed(..)) => return,
                 Err(error) => {
-                    tracing::warn!(namespace = %self.name, error = %error.chain(), "claim was not given up");
+                    tracing::warn!(namespace = %self.name, error = %error.chain(), "failed to abort claim");
                     return;
                 }
             }
@@ -245,11 +246,11 @@ mod tests {
         let of = |claims: &Claims, flushed: u64| claims.patience_ms(5_000, flushed);
         assert_eq!(of(&claims, 0), 5_000);
         for expected in [10_000, 20_000, 40_000, 60_000, 60_000] {
-            claims.note_taken_back(0);
+            claims.note_revoked(0);
             assert_eq!(of(&claims, 0), expected);
         }
         assert_eq!(of(&claims, 7), 5_000, "a flush came through");
-        claims.note_taken_back(7);
+        claims.note_revoked(7);
         assert_eq!(of(&claims, 7), 10_000);
         assert_eq!(claims.patience_ms(90_000, 7), 90_000);
     }

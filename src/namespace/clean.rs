@@ -7,13 +7,13 @@ use bytes::Bytes;
 
 use super::Shared;
 use super::handle::Namespace;
-use super::write::Tried;
+use super::write::AppendAttempt;
 use crate::error::{Error, Result};
 use crate::format::path;
 use crate::lsm::truncate::{self, MANIFESTS_KEPT};
 use crate::lsm::{Entry, State};
 use crate::runtime::{FailPoint, failpoint};
-use crate::store::{GetOutcome, Listed, StoreKind};
+use crate::store::{GetOutcome, ListEntry, StoreKind};
 use crate::types::{NamespaceId, SlotName, WalSeq};
 
 /// Grace period between truncating and deleting slots on HTTP stores, in milliseconds on the store's clock. Longer than any
@@ -31,7 +31,7 @@ impl Namespace {
     /// next flush retries.
     pub(super) async fn clean_log(self: &Arc<Self>) {
         if let Err(error) = self.truncate_log(MANIFESTS_AT_ONCE).await {
-            tracing::warn!(namespace = %self.name, error = %error.chain(), "log was not cleaned");
+            tracing::warn!(namespace = %self.name, error = %error.chain(), "log cleanup failed");
         }
     }
 
@@ -123,8 +123,8 @@ impl Namespace {
         let entry = Entry::Truncate { floor, retained };
         match self.append_plain(&mut slot, entry).await? {
             // The next flush tries again.
-            Tried::Again => Ok(state.floor),
-            Tried::Committed(..) => Ok(self.view().state.floor),
+            AppendAttempt::Again => Ok(state.floor),
+            AppendAttempt::Committed(..) => Ok(self.view().state.floor),
         }
     }
 
@@ -144,9 +144,9 @@ impl Namespace {
         };
         let prefix = path::floor_prefix(self.id());
         let listed = bucket.list(&prefix, None, None).await?;
-        let mark = |listed: Listed| match path::parse_floor(self.id(), &listed.key) {
+        let mark = |listed: ListEntry| match path::parse_floor(self.id(), &listed.key) {
             Ok((mark, since)) => Some((mark, now.0.saturating_sub(since.0), listed.key)),
-            Err(error) => self.passed_over(&error),
+            Err(error) => self.skip_unrecognized(&error),
         };
         let marks: Vec<(u64, i64, String)> = listed.into_iter().filter_map(mark).collect();
         let (newest, grace_ms) = (marks.last(), self.shared.log_grace_ms());
@@ -188,7 +188,7 @@ impl Shared {
             let slot = match path::parse_slot(id, &listed.key) {
                 Ok(slot) => slot,
                 Err(error) => {
-                    tracing::warn!(namespace_id = %id, error = %error.chain(), "object is passed over");
+                    tracing::warn!(namespace_id = %id, error = %error.chain(), "skipping unrecognized object");
                     continue;
                 }
             };

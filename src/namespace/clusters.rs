@@ -6,7 +6,7 @@ use super::Namespace;
 use super::handle::View;
 use crate::format::segment::{SharedClusters, is_indexed};
 use crate::types::AttributeType;
-use crate::vector::ivf::build::is_alike;
+use crate::vector::ivf::build::is_similar_size;
 
 /// Number of candidate segments, largest first.
 const SEGMENTS_TRIED: usize = 4;
@@ -21,7 +21,9 @@ impl Namespace {
             return shared;
         };
         let segments = view.state.segments.iter();
-        let mut segments: Vec<_> = segments.filter(|one| is_alike(rows, one.rows)).collect();
+        let mut segments: Vec<_> = segments
+            .filter(|one| is_similar_size(rows, one.rows))
+            .collect();
         segments.sort_by_key(|segment| Reverse(segment.rows));
         segments.truncate(SEGMENTS_TRIED);
         for (_, attribute) in view.schema.vectors() {

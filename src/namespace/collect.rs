@@ -13,22 +13,22 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use futures::FutureExt;
 use futures::stream::{self, StreamExt, TryStreamExt};
 
+use super::backoff::BackgroundJob;
 use super::handle::{Namespace, not_found};
-use super::rest::Chore;
 use crate::error::{Error, Result};
 use crate::format::path;
-use crate::format::references::{References, Standing};
-use crate::lsm::state::Life;
+use crate::format::references::{Reachability, References};
+use crate::lsm::state::Lifecycle;
 use crate::lsm::truncate::{self, MANIFESTS_KEPT};
 use crate::lsm::{Entry, State};
-use crate::manifest::{self, Written};
+use crate::manifest::{self, WriteStatus};
 use crate::runtime::{FailPoint, failpoint};
 use crate::types::{ObjectRef, Timestamp, WalSeq};
 
 /// Keys per list request.
-const KEYS_A_REQUEST: usize = 1_000;
+const KEYS_PER_REQUEST: usize = 1_000;
 /// Maximum objects deleted per pass, to bound memory. The next pass continues.
-const OBJECTS_A_PASS_MAX: usize = 10_000;
+const OBJECTS_PER_PASS_MAX: usize = 10_000;
 /// Concurrent manifest reads or object deletes.
 const REQUESTS_AT_ONCE: usize = 8;
 /// Minimum delay after a pass that left garbage, in milliseconds.
@@ -37,14 +37,14 @@ const AGAIN_MS_MIN: u64 = 10_000;
 /// This node's garbage collection state for a namespace.
 #[derive(Debug, Default)]
 pub(crate) struct Collector {
-    chore: Chore,
+    job: BackgroundJob,
     /// Whether there may be garbage that no pass has seen.
     asked: AtomicBool,
 }
 
 /// The result of a garbage collection pass.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Collected {
+pub struct GcReport {
     /// Objects deleted, or deletable in a dry run.
     pub objects: u64,
     /// Total size of those objects.
@@ -57,7 +57,7 @@ pub struct Collected {
 
 /// Objects that a state does not refer to.
 #[derive(Debug, Default)]
-struct Unreferenced {
+struct GcCandidates {
     /// Objects of ended claims, with their sizes.
     orphans: BTreeMap<String, u64>,
     /// Newest write time and object count of each active claim.
@@ -72,10 +72,10 @@ impl Namespace {
             return;
         }
         self.collector.asked.store(true, Ordering::Release);
-        if !self.collector.chore.is_running() {
+        if !self.collector.job.is_running() {
             let now = self.shared.clock.monotonic_ms();
             let at = now.saturating_add(gc.interval_ms);
-            self.collector.chore.rest.until(at);
+            self.collector.job.backoff.until(at);
             self.collect_soon();
         }
     }
@@ -83,15 +83,15 @@ impl Namespace {
     /// Starts a pass as soon as the backoff allows.
     pub(super) fn collect_soon(self: &Arc<Self>) {
         if self.shared.options.gc.enabled && !self.shared.shutdown.is_triggered() {
-            self.take_up(
-                |this| &this.collector.chore,
-                |this| this.collect_in_turn().boxed(),
+            self.spawn_job(
+                |this| &this.collector.job,
+                |this| this.collect_step().boxed(),
             );
         }
     }
 
     /// Runs one pass under the node-wide permit. Returns `true` if another should follow.
-    async fn collect_in_turn(self: &Arc<Self>) -> bool {
+    async fn collect_step(self: &Arc<Self>) -> bool {
         self.collector.asked.store(false, Ordering::Release);
         let shutdown = &self.shared.shutdown;
         let collected = tokio::select! {
@@ -103,25 +103,25 @@ impl Namespace {
             () = shutdown.triggered() => return false,
         };
         let now = self.shared.clock.monotonic_ms();
-        let rest = &self.collector.chore.rest;
+        let backoff = &self.collector.job.backoff;
         let more = match collected {
             Ok(collected) => {
-                rest.note_success();
+                backoff.note_success();
                 let again_ms = self.shared.options.gc.interval_ms.max(AGAIN_MS_MIN);
-                rest.until(now.saturating_add(again_ms));
+                backoff.until(now.saturating_add(again_ms));
                 collected.kept > 0 || self.collector.asked.load(Ordering::Acquire)
             }
             Err(error) if error.code() == "namespace_not_found" => false,
             Err(error) => {
-                rest.note_failure(now);
+                backoff.note_failure(now);
                 self.shared.metrics.gc.failures_total.inc();
                 self.shared.note_damage(&error);
-                tracing::warn!(namespace = %self.name, error = %error.chain(), "garbage was not collected");
+                tracing::warn!(namespace = %self.name, error = %error.chain(), "garbage collection failed");
                 true
             }
         };
         self.collector
-            .chore
+            .job
             .end_step(more && !shutdown.is_triggered())
     }
 
@@ -130,19 +130,19 @@ impl Namespace {
     /// Claims idle for longer than the grace period are aborted, and the next pass deletes their files. Errors: `NotFound`;
     /// `Unavailable`; `Corrupted` naming an unreadable manifest, whose references are unknown. Cancel safe: live objects
     /// are never deleted.
-    pub(crate) async fn collect(self: &Arc<Self>, dry_run: bool) -> Result<Collected> {
+    pub(crate) async fn collect(self: &Arc<Self>, dry_run: bool) -> Result<GcReport> {
         let state = Arc::clone(&self.current_view().await?.state);
-        if state.life != Life::Live {
+        if state.life != Lifecycle::Live {
             return Err(not_found(&self.name));
         }
-        let Unreferenced {
+        let GcCandidates {
             mut orphans,
             pending,
         } = self.unreferenced(&state).await?;
         let mut kept: u64 = pending.values().map(|(_, objects)| objects).sum();
         if !dry_run {
             self.clean_rest(&state).await?;
-            self.give_up_claims(&state, &pending).await?;
+            self.abort_expired_claims(&state, &pending).await?;
         }
         if !orphans.is_empty() {
             let before = orphans.len();
@@ -153,10 +153,10 @@ impl Namespace {
                     self.manifests().await?
                 }
             };
-            self.leave_named(named_by, &mut orphans).await?;
+            self.exclude_referenced(named_by, &mut orphans).await?;
             kept += (before - orphans.len()) as u64;
         }
-        let collected = Collected {
+        let collected = GcReport {
             objects: orphans.len() as u64,
             bytes: orphans.values().sum(),
             kept,
@@ -176,33 +176,35 @@ impl Namespace {
     }
 
     /// Lists the objects that `state` does not reference. `state` must be the newest at the time of the call.
-    async fn unreferenced(&self, state: &State) -> Result<Unreferenced> {
+    async fn unreferenced(&self, state: &State) -> Result<GcCandidates> {
         let mut references = References::default();
         references.add_state("the newest state", state)?;
-        let mut found = Unreferenced::default();
+        let mut found = GcCandidates::default();
         for prefix in [
             path::segment_prefix(self.id()),
             path::deletions_prefix(self.id()),
         ] {
             let mut start_after: Option<String> = None;
-            while found.orphans.len() < OBJECTS_A_PASS_MAX {
+            while found.orphans.len() < OBJECTS_PER_PASS_MAX {
                 let bucket = &self.shared.bucket;
-                let listed = bucket.list(&prefix, start_after.as_deref(), Some(KEYS_A_REQUEST));
+                let listed = bucket.list(&prefix, start_after.as_deref(), Some(KEYS_PER_REQUEST));
                 let listed = listed.await?;
                 start_after = listed.last().map(|last| last.key.clone());
-                let is_last = listed.len() < KEYS_A_REQUEST;
+                let is_last = listed.len() < KEYS_PER_REQUEST;
                 for object in listed {
-                    match references.standing(self.id(), state, &object.key) {
-                        Standing::Orphan => {
+                    match references.reachability(self.id(), state, &object.key) {
+                        Reachability::Orphan => {
                             found.orphans.insert(object.key, object.size_bytes);
                         }
-                        Standing::Pending(claim) => {
+                        Reachability::Pending(claim) => {
                             let written = (object.last_modified, 0);
                             let of_claim = found.pending.entry(claim).or_insert(written);
                             of_claim.0 = of_claim.0.max(object.last_modified);
                             of_claim.1 += 1;
                         }
-                        Standing::Referenced | Standing::Newer | Standing::Strange => {}
+                        Reachability::Referenced
+                        | Reachability::Newer
+                        | Reachability::Unrecognized => {}
                     }
                 }
                 if is_last {
@@ -214,7 +216,7 @@ impl Namespace {
     }
 
     /// Aborts claims with no upload within the grace period.
-    async fn give_up_claims(
+    async fn abort_expired_claims(
         self: &Arc<Self>,
         state: &State,
         pending: &BTreeMap<WalSeq, (Timestamp, u64)>,
@@ -227,7 +229,7 @@ impl Namespace {
         for (claim, (written, _)) in pending {
             let age_ms = u64::try_from(now.0.saturating_sub(written.0)).unwrap_or(0);
             if let Some(kind) = state.claims.get(claim).filter(|_| age_ms >= grace_ms) {
-                tracing::info!(namespace = %self.name, %claim, age_ms, "claim is given up for its worker");
+                tracing::info!(namespace = %self.name, %claim, age_ms, "aborting expired claim");
                 self.abort(*kind, *claim).await;
             }
         }
@@ -292,12 +294,12 @@ impl Namespace {
         }
         let bucket = &*self.shared.bucket;
         match manifest::write(bucket, self.id(), &self.name, state).await? {
-            Written::Done => Ok(()),
-            Written::Diverged => {
+            WriteStatus::Done => Ok(()),
+            WriteStatus::Diverged => {
                 self.shared.metrics.wal.divergence_alarms_total.inc();
                 let key = path::manifest(self.id(), state.seq);
                 Err(Error::corrupted(format!(
-                    "object `{key}` differs from the state it stands for"
+                    "object `{key}` does not match the state replayed from the log"
                 ))
                 .with_detail("object", key))
             }
@@ -327,7 +329,7 @@ impl Namespace {
     }
 
     /// Removes from `orphans` every object that a listed manifest references.
-    async fn leave_named(
+    async fn exclude_referenced(
         &self,
         listed: Vec<(WalSeq, Timestamp)>,
         orphans: &mut BTreeMap<String, u64>,

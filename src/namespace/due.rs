@@ -11,9 +11,9 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::handle::{Namespace, View};
-use super::{Engine, TRIES_MAX, restless};
+use super::{Engine, TRIES_MAX, name_contended};
 use crate::error::{Error, Result};
-use crate::lsm::state::Life;
+use crate::lsm::state::Lifecycle;
 use crate::query::request::Consistency;
 use crate::types::{NamespaceId, NamespaceName, Timestamp, WalSeq, limits};
 
@@ -44,7 +44,7 @@ pub struct OpenTail {
 
 /// The outcome of flushing a namespace for the finder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Attended {
+pub enum AttendOutcome {
     /// There was nothing to flush, or no such namespace.
     Nothing,
     /// All of its rows are in segments.
@@ -57,7 +57,7 @@ pub enum Attended {
 
 /// A namespace in which a strong read found unflushed rows.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Waiting {
+pub struct UnflushedTail {
     /// The incarnation.
     pub namespace: NamespaceId,
     /// The last flushed seq.
@@ -86,7 +86,7 @@ impl DirtyNotes {
 
 /// Dirty tracking for one namespace handle.
 #[derive(Debug)]
-pub(super) struct Waits {
+pub(super) struct DirtyTracker {
     /// Time this node first saw unflushed rows, or `NEVER`.
     since_ms: AtomicU64,
     /// The flushed seq preceding those rows, plus one, or 0 if there are none. Older views cannot supply it, since views
@@ -96,7 +96,7 @@ pub(super) struct Waits {
     noted: AtomicU64,
 }
 
-impl Default for Waits {
+impl Default for DirtyTracker {
     fn default() -> Self {
         Self {
             since_ms: AtomicU64::new(NEVER),
@@ -108,7 +108,7 @@ impl Default for Waits {
 
 /// Returns the view's flushed seq if it has unflushed rows.
 fn waits_for(view: &View) -> Option<WalSeq> {
-    (view.state.life == Life::Live && view.tail.is_touched()).then_some(view.state.flushed_seq)
+    (view.state.life == Lifecycle::Live && view.tail.is_touched()).then_some(view.state.flushed_seq)
 }
 
 impl Namespace {
@@ -154,20 +154,22 @@ impl Namespace {
 }
 
 /// A guard that reports an attempt's outcome even if its task is dropped or panics, so that its capacity is released.
-struct EndedOnce<F: FnOnce(Result<Attended>)>(Option<F>);
+struct CompletionGuard<F: FnOnce(Result<AttendOutcome>)>(Option<F>);
 
-impl<F: FnOnce(Result<Attended>)> EndedOnce<F> {
-    fn tell(mut self, attended: Result<Attended>) {
+impl<F: FnOnce(Result<AttendOutcome>)> CompletionGuard<F> {
+    fn tell(mut self, attended: Result<AttendOutcome>) {
         if let Some(ended) = self.0.take() {
             ended(attended);
         }
     }
 }
 
-impl<F: FnOnce(Result<Attended>)> Drop for EndedOnce<F> {
+impl<F: FnOnce(Result<AttendOutcome>)> Drop for CompletionGuard<F> {
     fn drop(&mut self) {
         if let Some(ended) = self.0.take() {
-            ended(Err(Error::internal("seeing to a namespace broke off")));
+            ended(Err(Error::internal(
+                "background flush task ended without a result",
+            )));
         }
     }
 }
@@ -209,62 +211,62 @@ impl Engine {
         &self,
         name: NamespaceName,
         id: NamespaceId,
-        ended: impl FnOnce(Result<Attended>) + Send + 'static,
+        ended: impl FnOnce(Result<AttendOutcome>) + Send + 'static,
     ) {
         let engine = self.clone();
-        let ended = EndedOnce(Some(ended));
+        let ended = CompletionGuard(Some(ended));
         self.shared
             .tasks
             .spawn(async move { ended.tell(engine.attend_now(&name, id).await) });
     }
 
-    async fn attend_now(&self, name: &NamespaceName, id: NamespaceId) -> Result<Attended> {
+    async fn attend_now(&self, name: &NamespaceName, id: NamespaceId) -> Result<AttendOutcome> {
         for _ in 0..TRIES_MAX {
             if !self.ready() {
-                return Ok(Attended::Busy);
+                return Ok(AttendOutcome::Busy);
             }
             let Some(namespace) = self.registry.find(name).await? else {
-                return Ok(Attended::Nothing);
+                return Ok(AttendOutcome::Nothing);
             };
             // Read strongly: another node may have flushed or dropped the cached incarnation.
             let view = namespace.view_at(Consistency::Strong).await?;
-            if view.state.life != Life::Live {
+            if view.state.life != Lifecycle::Live {
                 self.registry.forget(&namespace);
                 continue;
             }
             namespace.consider_index_build(&view);
             namespace.consider_compaction(&view);
             if namespace.id() != id || waits_for(&view).is_none() {
-                return Ok(Attended::Nothing);
+                return Ok(AttendOutcome::Nothing);
             }
             if !namespace.flush_unless_running().await? {
-                return Ok(Attended::Busy);
+                return Ok(AttendOutcome::Busy);
             }
             self.shared.metrics.finder.flushes_total.inc();
             return Ok(match waits_for(&namespace.view()) {
-                None => Attended::Flushed,
-                Some(_) => Attended::FlushedInPart,
+                None => AttendOutcome::Flushed,
+                Some(_) => AttendOutcome::FlushedInPart,
             });
         }
-        Err(restless(name))
+        Err(name_contended(name))
     }
 
     /// Checks for unflushed rows with a strong read, and cleans up the log if there are none. Also schedules index builds
     /// and garbage collection. A closed namespace is not kept open.
     ///
     /// Errors: `Unavailable`; `Corrupted`. Cancel safe.
-    pub async fn look_for_waiting(&self, name: &NamespaceName) -> Result<Option<Waiting>> {
+    pub async fn find_unflushed(&self, name: &NamespaceName) -> Result<Option<UnflushedTail>> {
         let Some(namespace) = self.registry.peek(name).await? else {
             return Ok(None);
         };
         let view = namespace.view_at(Consistency::Strong).await?;
         namespace.consider_index_build(&view);
         namespace.consider_compaction(&view);
-        if view.state.life == Life::Live && waits_for(&view).is_none() {
+        if view.state.life == Lifecycle::Live && waits_for(&view).is_none() {
             namespace.clean_rest(&view.state).await?;
         }
         namespace.collect_soon();
-        Ok(waits_for(&view).map(|flushed| Waiting {
+        Ok(waits_for(&view).map(|flushed| UnflushedTail {
             namespace: namespace.id(),
             flushed,
             written_at: view.state.written_at,

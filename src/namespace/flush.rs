@@ -9,14 +9,14 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use parking_lot::Mutex;
 use tokio::sync::{Mutex as AsyncMutex, MutexGuard};
 
-use super::claims::{Claimed, Claims, PATIENCE_MS_MAX};
+use super::backoff::Backoff;
+use super::claims::{ClaimOutcome, Claims, PATIENCE_MS_MAX};
 use super::handle::{Log, Namespace, View};
-use super::rest::Rest;
-use super::write::Tried;
+use super::write::AppendAttempt;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::{Effects, wal::Body};
 use crate::lsm::entry::ClaimKind;
-use crate::lsm::{Applied, Entry, State};
+use crate::lsm::{ApplyOutcome, Entry, State};
 use crate::runtime::clock::sleep_ms;
 use crate::runtime::{FailPoint, failpoint};
 use crate::store::StoreKind;
@@ -24,7 +24,7 @@ use crate::telemetry::Span;
 use crate::types::{WalSeq, limits};
 
 /// Poll interval while waiting for another flusher, in milliseconds.
-const LOOK_AGAIN_MS: u64 = 100;
+const POLL_MS: u64 = 100;
 /// Delay between an index status request and the flush it triggers, in milliseconds. Lets ongoing writes join the flush.
 const WATCHED_MS: u64 = 2_000;
 /// Minimum gap between such a flush and the previous one, in milliseconds. Otherwise a polling client would cause one
@@ -47,13 +47,13 @@ pub(crate) struct Flusher {
     /// End of the last flush, in monotonic milliseconds. 0 before the first.
     flushed_ms: AtomicU64,
     /// Backoff after a failed flush.
-    rest: Rest,
+    backoff: Backoff,
     pub(super) claims: Mutex<Claims>,
 }
 
 /// The outcome of a flush.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Flushed {
+pub enum FlushOutcome {
     /// The tail was flushed up to this seq.
     Done(WalSeq),
     /// Everything up to this seq was already flushed.
@@ -88,14 +88,14 @@ impl Namespace {
     }
 
     /// Records the outcome of a flush.
-    fn note_flush(&self, flushed: &Result<Flushed>) {
-        let rest = &self.flusher.rest;
+    fn note_flush(&self, flushed: &Result<FlushOutcome>) {
+        let backoff = &self.flusher.backoff;
         let now_ms = self.shared.clock.monotonic_ms();
         let Err(error) = flushed else {
             self.flusher.flushed_ms.store(now_ms, Ordering::Relaxed);
-            return rest.note_success();
+            return backoff.note_success();
         };
-        rest.note_failure(now_ms);
+        backoff.note_failure(now_ms);
         self.shared.metrics.flush.failures_total.inc();
         self.shared.note_damage(error);
         tracing::warn!(namespace = %self.name, error = %error.chain(), "flush failed");
@@ -142,7 +142,7 @@ impl Namespace {
                     return;
                 };
                 let now = namespace.shared.clock.monotonic_ms();
-                wait_ms = namespace.flusher.rest.left_ms(now);
+                wait_ms = namespace.flusher.backoff.left_ms(now);
                 if wait_ms == 0 {
                     asked(&namespace.flusher).store(false, Ordering::Release);
                     // Boxed because every dirty namespace has such a task, and it is mostly asleep.
@@ -182,26 +182,28 @@ impl Namespace {
     ///
     /// Errors: `NotFound`, `Unavailable`, `OutcomeUnknown`; no rows are lost. Cancel safe when run on its own task: a
     /// started flush continues.
-    pub(crate) async fn flush(self: &Arc<Self>) -> Result<Flushed> {
+    pub(crate) async fn flush(self: &Arc<Self>) -> Result<FlushOutcome> {
         Ok(self.flush_and_hold().await?.0)
     }
 
     /// Flushes as `flush` does; no other flush of this node starts while the guard lives.
-    pub(super) async fn flush_and_hold(self: &Arc<Self>) -> Result<(Flushed, MutexGuard<'_, ()>)> {
+    pub(super) async fn flush_and_hold(
+        self: &Arc<Self>,
+    ) -> Result<(FlushOutcome, MutexGuard<'_, ()>)> {
         self.current_view().await?;
         let running = self.flusher.running.lock().await;
         Ok((self.flush_once().await?, running))
     }
 
-    async fn flush_once(self: &Arc<Self>) -> Result<Flushed> {
+    async fn flush_once(self: &Arc<Self>) -> Result<FlushOutcome> {
         let flushed = self.flush_all().await;
         // Resolving deletions needs the ids in each segment's index file.
         flushed.inspect_err(|error| self.consider_repair(error))
     }
 
-    async fn flush_all(self: &Arc<Self>) -> Result<Flushed> {
+    async fn flush_all(self: &Arc<Self>) -> Result<FlushOutcome> {
         let began_ms = self.shared.clock.monotonic_ms();
-        let waits = 2 * PATIENCE_MS_MAX / LOOK_AGAIN_MS;
+        let waits = 2 * PATIENCE_MS_MAX / POLL_MS;
         // Surface read errors before claiming: a failure after that costs two slots.
         let view = self.view();
         self.changed_segments(&view, view.seq).await?;
@@ -210,9 +212,9 @@ impl Namespace {
                 .claim(ClaimKind::Flush, |log| !log.tail.is_touched())
                 .await?
             {
-                Claimed::Nothing(seq) => return Ok(Flushed::Nothing(seq)),
-                Claimed::Busy => sleep_ms(LOOK_AGAIN_MS).await,
-                Claimed::Ours(claim, view) => {
+                ClaimOutcome::Nothing(seq) => return Ok(FlushOutcome::Nothing(seq)),
+                ClaimOutcome::Busy => sleep_ms(POLL_MS).await,
+                ClaimOutcome::Ours(claim, view) => {
                     let links = self
                         .commit_spans
                         .select(|seq| view.state.flushed_seq.0 < seq && seq <= view.seq.0);
@@ -245,7 +247,11 @@ impl Namespace {
     }
 
     /// Builds, uploads and commits all tail rows of a claim's view.
-    async fn flush_under(self: &Arc<Self>, claim: WalSeq, view: &Arc<View>) -> Result<Flushed> {
+    async fn flush_under(
+        self: &Arc<Self>,
+        claim: WalSeq,
+        view: &Arc<View>,
+    ) -> Result<FlushOutcome> {
         let mut changed = self.changed_segments(view, view.seq).await?;
         let sealed = self.seal(view).await?;
         let mut segments = Vec::new();
@@ -254,7 +260,7 @@ impl Namespace {
         }
         let rows: u64 = segments.iter().map(|segment| segment.rows).sum();
         let (mut attempt, mut seen) = (0, Arc::clone(view));
-        let mut last = "it was not tried";
+        let mut last = "no commit was attempted";
         for _ in 0..REBASES_MAX {
             let mut deletions = Vec::with_capacity(changed.len());
             for changed in changed {
@@ -274,7 +280,7 @@ impl Namespace {
                     tracing::debug!(namespace = %self.name, up_to = view.seq.0, rows, "flushed");
                     self.shared.metrics.flush.rows_total.inc_by(rows);
                     self.put_manifest(&state).await;
-                    return Ok(Flushed::Done(view.seq));
+                    return Ok(FlushOutcome::Done(view.seq));
                 }
                 Err(reason) => last = reason,
             }
@@ -303,21 +309,21 @@ impl Namespace {
             let stands = log.state.claims.contains_key(&claim);
             *slot = Some(log);
             if !stands {
-                return Ok(Err("its claim was taken back"));
+                return Ok(Err("its claim was revoked"));
             }
             match self.append_plain(&mut slot, entry.clone()).await? {
-                Tried::Committed(_, Applied::Effective) => {
+                AppendAttempt::Committed(_, ApplyOutcome::Effective) => {
                     let log = self.take_log(&mut slot).await?;
                     let state = Arc::clone(&log.state);
                     *slot = Some(log);
                     return Ok(Ok(state));
                 }
-                Tried::Committed(_, Applied::NoOp(reason)) => return Ok(Err(reason)),
-                Tried::Again => {}
+                AppendAttempt::Committed(_, ApplyOutcome::NoOp(reason)) => return Ok(Err(reason)),
+                AppendAttempt::Again => {}
             }
         }
         Err(Error::unavailable(format!(
-            "namespace `{}` has faster writers elsewhere",
+            "lost the commit race on namespace `{}` to other servers",
             self.name
         )))
     }
@@ -327,7 +333,7 @@ impl Namespace {
         self: &Arc<Self>,
         slot: &mut Option<Log>,
         entry: Entry,
-    ) -> Result<Tried> {
+    ) -> Result<AppendAttempt> {
         let appending = encloses(&entry).map(failpoint::reach);
         if let Some(appending) = &appending
             && appending.before().await.is_some()
@@ -365,6 +371,6 @@ fn superseded(name: &crate::types::NamespaceName, reason: &str) -> Error {
     Error::new(
         ErrorKind::Unavailable,
         "flush_superseded",
-        format!("the flush of namespace `{name}` came to nothing: {reason}"),
+        format!("flush of namespace `{name}` was discarded: {reason}"),
     )
 }

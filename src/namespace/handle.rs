@@ -9,9 +9,9 @@ use tokio::sync::{Mutex as AsyncMutex, OnceCell};
 
 use super::Shared;
 use super::collect::Collector;
-use super::compact::{Compactor, Wanted};
-use super::deaths::Deaths;
-use super::due::Waits;
+use super::compact::{Compactor, MergeScope};
+use super::deletes::DeletedRows;
+use super::due::DirtyTracker;
 use super::flush::Flusher;
 use super::index_build::Builder;
 use super::open;
@@ -22,11 +22,11 @@ use super::write::CommitQueue;
 use crate::error::{Error, ErrorKind, Result};
 use crate::filter::RowMask;
 use crate::format::{Slot, path};
-use crate::lsm::{self, Applied, Entry, Segment, State, Tail, TailView};
+use crate::lsm::{self, ApplyOutcome, Entry, Segment, State, Tail, TailView};
 use crate::segment::SegmentReader;
 use crate::telemetry::{Links, Span};
 use crate::types::{NamespaceId, NamespaceName, NamespaceSchema, SlotName, WalSeq};
-use crate::wal::{Advanced, Proof, Wal};
+use crate::wal::{AdvanceOutcome, Proof, Wal};
 
 /// This node's copy of the log state and its tail.
 #[derive(Debug)]
@@ -38,12 +38,16 @@ pub(crate) struct Log {
 
 impl Log {
     /// Applies adopted slots.
-    pub(crate) fn adopt(&mut self, state: Arc<State>, adopted: &[(Slot, Applied)]) -> Result<()> {
+    pub(crate) fn adopt(
+        &mut self,
+        state: Arc<State>,
+        adopted: &[(Slot, ApplyOutcome)],
+    ) -> Result<()> {
         self.state = state;
         let schema = &self.state.schema;
         let effective = adopted
             .iter()
-            .filter(|(_, applied)| *applied == Applied::Effective);
+            .filter(|(_, applied)| *applied == ApplyOutcome::Effective);
         for (slot, _) in effective {
             match &slot.entry {
                 Entry::Write(_) => self.tail.apply(
@@ -124,7 +128,7 @@ impl View {
     }
 
     /// Returns the merge due under the node's policy and the namespace's settings.
-    pub(super) fn due_merge(&self, compaction: &Compaction) -> Option<Wanted> {
+    pub(super) fn due_merge(&self, compaction: &Compaction) -> Option<MergeScope> {
         let after = *self.merge_after.get_or_init(|| {
             let Compaction {
                 enabled, policy, ..
@@ -134,12 +138,12 @@ impl View {
             }
             match lsm::pick::is_due(&self.state, &policy) {
                 true => 0,
-                false => lsm::pick::reads_that_pay(&self.state, &policy).unwrap_or(u64::MAX),
+                false => lsm::pick::break_even_reads(&self.state, &policy).unwrap_or(u64::MAX),
             }
         });
         match after {
-            0 => Some(Wanted::Due),
-            _ => (self.reads.load(Ordering::Relaxed) >= after).then_some(Wanted::Small),
+            0 => Some(MergeScope::Due),
+            _ => (self.reads.load(Ordering::Relaxed) >= after).then_some(MergeScope::Small),
         }
     }
 
@@ -156,7 +160,7 @@ impl View {
 
 /// The result of catching up.
 #[derive(Debug)]
-pub(crate) struct CaughtUp {
+pub(crate) struct CatchUpOutcome {
     pub(crate) view: Arc<View>,
     /// Whether the log was truncated past this node's position, which voids its knowledge of lost slot races.
     pub(crate) reopened: bool,
@@ -175,12 +179,12 @@ pub(crate) struct Namespace {
     view: ArcSwap<View>,
     pub(crate) queue: CommitQueue,
     pub(crate) probe: Probe,
-    pub(crate) deaths: Deaths,
+    pub(crate) deletes: DeletedRows,
     pub(crate) flusher: Flusher,
     pub(crate) builder: Builder,
     pub(crate) compactor: Compactor,
     pub(crate) collector: Collector,
-    pub(super) waits: Waits,
+    pub(super) waits: DirtyTracker,
     pub(super) activity: Activity,
     /// Spans of commits, for their flush.
     pub(super) commit_spans: Links,
@@ -208,12 +212,12 @@ impl Namespace {
             log: AsyncMutex::new(Some(log)),
             queue: CommitQueue::default(),
             probe: Probe::default(),
-            deaths: Deaths::default(),
+            deletes: DeletedRows::default(),
             flusher: Flusher::default(),
             builder: Builder::default(),
             compactor: Compactor::default(),
             collector: Collector::default(),
-            waits: Waits::default(),
+            waits: DirtyTracker::default(),
             activity: Activity::default(),
             commit_spans: Links::default(),
             segment_spans: Links::default(),
@@ -309,7 +313,7 @@ impl Namespace {
     }
 
     /// Catches up with the bucket and publishes a view. An error never leaves the log partly updated.
-    pub(crate) async fn catch_up(&self, slot: &mut Option<Log>) -> Result<CaughtUp> {
+    pub(crate) async fn catch_up(&self, slot: &mut Option<Log>) -> Result<CatchUpOutcome> {
         let mut reopened = false;
         let began_ms = self.shared.clock.monotonic_ms();
         let mut log = self.take_log(slot).await?;
@@ -323,12 +327,12 @@ impl Namespace {
             }
         };
         match advanced {
-            Advanced::Current {
+            AdvanceOutcome::Current {
                 state,
                 adopted,
                 proof,
             } => {
-                if let Err(error) = self.go_on(&state) {
+                if let Err(error) = self.resume(&state) {
                     *slot = Some(log);
                     return Err(error);
                 }
@@ -336,7 +340,7 @@ impl Namespace {
                 log.adopt(Arc::from(state), &adopted)?;
                 log.proof = proof;
             }
-            Advanced::Reopen => {
+            AdvanceOutcome::Reopen => {
                 self.shared.metrics.wal.anchor_failures_total.inc();
                 log = self.open_again().await?;
                 reopened = true;
@@ -345,11 +349,11 @@ impl Namespace {
         let view = self.publish(&log);
         *slot = Some(log);
         self.prove(began_ms);
-        Ok(CaughtUp { view, reopened })
+        Ok(CatchUpOutcome { view, reopened })
     }
 
     /// Records the replication lag and starts a span for the adopted slots.
-    fn observe_replay(&self, adopted: &[(Slot, Applied)]) -> Option<Span> {
+    fn observe_replay(&self, adopted: &[(Slot, ApplyOutcome)]) -> Option<Span> {
         let (first, last) = (&adopted.first()?.0.header, &adopted.last()?.0.header);
         let lag_ms = self
             .shared
@@ -373,7 +377,7 @@ impl Namespace {
     pub(crate) async fn open_again(&self) -> Result<Log> {
         let opened = open::open_log(&self.shared, &self.wal, None).await;
         let log = opened.inspect_err(|error| self.note_stop(error))?;
-        self.go_on(&log.state)?;
+        self.resume(&log.state)?;
         Ok(log)
     }
 
@@ -399,7 +403,7 @@ impl Namespace {
 
     /// Resumes at a freshly read state. A corrupt slot that has since vanished is not the end of the log and must not be
     /// rewritten. Errors: `Corrupted` naming that slot.
-    fn go_on(&self, state: &State) -> Result<()> {
+    fn resume(&self, state: &State) -> Result<()> {
         let mut stopped = self.stopped.lock();
         match *stopped {
             Some(slot) if slot >= state.next_slot() => {

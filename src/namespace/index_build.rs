@@ -12,42 +12,42 @@ use bytes::Bytes;
 use futures::FutureExt;
 use parking_lot::Mutex;
 
-use super::claims::{Claimed, Claims};
+use super::backoff::BackgroundJob;
+use super::claims::{ClaimOutcome, Claims};
 use super::handle::{Namespace, View};
-use super::read::{Gone, is_missing};
+use super::read::{MissingObject, is_missing};
 use super::repair::Suspects;
-use super::rest::Chore;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::path;
-use crate::format::segment::{self as codec, Reindexed};
+use crate::format::segment::{self as codec, RebuiltIndex};
 use crate::lsm::entry::ClaimKind;
-use crate::lsm::state::Life;
+use crate::lsm::state::Lifecycle;
 use crate::lsm::{Entry, IndexUpdate, Segment, SegmentId, State, indexing};
 use crate::segment::missing;
 use crate::types::WalSeq;
 
 /// Poll interval while another node holds the claim, in milliseconds.
-const LOOK_AGAIN_MS: u64 = 1_000;
+const POLL_MS: u64 = 1_000;
 /// Read attempts per document file, since corruption may happen in transit.
 const READS_MAX: u32 = 2;
 
 /// This node's index build state for a namespace.
 #[derive(Debug, Default)]
 pub(crate) struct Builder {
-    chore: Chore,
+    job: BackgroundJob,
     pub(super) claims: Mutex<Claims>,
     pub(super) suspects: Suspects,
 }
 
 /// A segment that needs a new index file.
 #[derive(Debug, Clone)]
-pub(super) struct Wanting {
+pub(super) struct BuildTarget {
     pub(super) segment: Arc<Segment>,
     /// Whether the index file is suspect. It is replaced only if corruption is confirmed.
     pub(super) is_suspect: bool,
 }
 
-impl Wanting {
+impl BuildTarget {
     /// Whether the build is still needed in `state`.
     fn is_wanted(&self, state: &State) -> bool {
         let id = self.segment.id;
@@ -60,7 +60,7 @@ impl Wanting {
 }
 
 /// The outcome of building one segment's index file.
-pub(super) enum Built {
+pub(super) enum BuildOutcome {
     /// The index was committed, with the resulting state.
     Done(Arc<State>),
     /// The segment needs no build, or no longer exists.
@@ -72,14 +72,11 @@ pub(super) enum Built {
 impl Namespace {
     /// Starts building the view's missing and corrupt indexes, unless a build is running.
     pub(super) fn consider_index_build(self: &Arc<Self>, view: &View) {
-        let is_due = view.state.life == Life::Live && self.wants_index(view);
+        let is_due = view.state.life == Lifecycle::Live && self.wants_index(view);
         if !is_due || self.shared.shutdown.is_triggered() {
             return;
         }
-        self.take_up(
-            |this| &this.builder.chore,
-            |this| this.build_in_turn().boxed(),
-        );
+        self.spawn_job(|this| &this.builder.job, |this| this.build_step().boxed());
     }
 
     fn wants_index(&self, view: &View) -> bool {
@@ -87,7 +84,7 @@ impl Namespace {
     }
 
     /// Builds indexes under the node-wide permit. Returns `true` if more are needed.
-    async fn build_in_turn(self: &Arc<Self>) -> bool {
+    async fn build_step(self: &Arc<Self>) -> bool {
         let shutdown = &self.shared.shutdown;
         let built = tokio::select! {
             biased;
@@ -103,14 +100,14 @@ impl Namespace {
             && !gone
         {
             let now = self.shared.clock.monotonic_ms();
-            self.builder.chore.rest.note_failure(now);
+            self.builder.job.backoff.note_failure(now);
             self.shared.metrics.index_build.failures_total.inc();
             self.shared.note_damage(error);
-            tracing::warn!(namespace = %self.name, error = %error.chain(), "index was not built");
+            tracing::warn!(namespace = %self.name, error = %error.chain(), "index build failed");
         }
         // The same task handles retries and newly needed indexes.
         let is_over = gone || shutdown.is_triggered() || !self.wants_index(&self.view());
-        self.builder.chore.end_step(!is_over)
+        self.builder.job.end_step(!is_over)
     }
 
     /// Builds all missing and corrupt index files sequentially.
@@ -125,18 +122,18 @@ impl Namespace {
         }
         while !self.shared.shutdown.is_triggered() {
             let view = self.view();
-            let Some(wanting) = self.next_wanting(&view, &tried) else {
+            let Some(target) = self.next_target(&view, &tried) else {
                 break;
             };
-            tried.insert(wanting.segment.id);
-            match self.build_index(&wanting).await {
-                Ok(Built::Done(state)) => newest = Some(state),
-                Ok(Built::Nothing) => {}
-                Ok(Built::Busy) => {
+            tried.insert(target.segment.id);
+            match self.build_index(&target).await {
+                Ok(BuildOutcome::Done(state)) => newest = Some(state),
+                Ok(BuildOutcome::Nothing) => {}
+                Ok(BuildOutcome::Busy) => {
                     let now = self.shared.clock.monotonic_ms();
                     self.builder
-                        .chore
-                        .rest
+                        .job
+                        .backoff
                         .until(now.saturating_add(self.again_ms()));
                     break;
                 }
@@ -153,7 +150,7 @@ impl Namespace {
         match damage {
             Some(damage) => Err(damage),
             None => {
-                self.builder.chore.rest.note_success();
+                self.builder.job.backoff.note_success();
                 Ok(())
             }
         }
@@ -161,60 +158,63 @@ impl Namespace {
 
     /// Retry delay when another node holds the claim, in milliseconds.
     pub(super) fn again_ms(&self) -> u64 {
-        self.shared.options.claim_patience_ms.max(LOOK_AGAIN_MS)
+        self.shared.options.claim_patience_ms.max(POLL_MS)
     }
 
     /// Returns the next untried segment, suspects first.
-    fn next_wanting(&self, view: &View, tried: &BTreeSet<SegmentId>) -> Option<Wanting> {
+    fn next_target(&self, view: &View, tried: &BTreeSet<SegmentId>) -> Option<BuildTarget> {
         let suspects = self.builder.suspects.of(&view.state);
         let mut suspects = suspects.into_iter().map(|segment| (segment, true));
         let mut lacking =
             indexing::lacking(&view.state).map(|segment| (Arc::clone(segment), false));
         let is_new = |(segment, _): &(Arc<Segment>, bool)| !tried.contains(&segment.id);
         let found = suspects.find(is_new).or_else(|| lacking.find(is_new));
-        found.map(|(segment, is_suspect)| Wanting {
+        found.map(|(segment, is_suspect)| BuildTarget {
             segment,
             is_suspect,
         })
     }
 
-    pub(super) async fn build_index(self: &Arc<Self>, wanting: &Wanting) -> Result<Built> {
+    pub(super) async fn build_index(
+        self: &Arc<Self>,
+        target: &BuildTarget,
+    ) -> Result<BuildOutcome> {
         let began_ms = self.shared.clock.monotonic_ms();
-        let segment = &wanting.segment;
+        let segment = &target.segment;
         let id = segment.id;
-        if wanting.is_suspect && !self.is_index_damaged(segment).await? {
-            return Ok(Built::Nothing);
+        if target.is_suspect && !self.is_index_damaged(segment).await? {
+            return Ok(BuildOutcome::Nothing);
         }
         if self.is_claimed(ClaimKind::IndexBuild).await? {
-            return Ok(Built::Busy);
+            return Ok(BuildOutcome::Busy);
         }
         // Surface read errors before claiming: a failure after that costs two slots.
         let documents = match self.read_documents(segment).await {
             Err(error) if is_missing(&error) => match self.gone(error).await? {
-                Gone::Lost(damage) => return Err(damage),
-                Gone::Replaced(_) => return Ok(Built::Nothing),
+                MissingObject::Lost(damage) => return Err(damage),
+                MissingObject::Replaced(_) => return Ok(BuildOutcome::Nothing),
             },
             read => read?,
         };
-        let claimed = self.claim(ClaimKind::IndexBuild, |log| !wanting.is_wanted(&log.state));
+        let claimed = self.claim(ClaimKind::IndexBuild, |log| !target.is_wanted(&log.state));
         let (claim, view) = match claimed.await? {
-            Claimed::Nothing(_) => return Ok(Built::Nothing),
-            Claimed::Busy => return Ok(Built::Busy),
-            Claimed::Ours(claim, view) => (claim, view),
+            ClaimOutcome::Nothing(_) => return Ok(BuildOutcome::Nothing),
+            ClaimOutcome::Busy => return Ok(BuildOutcome::Busy),
+            ClaimOutcome::Ours(claim, view) => (claim, view),
         };
         let built = match view.state.segment(id) {
             Some(segment) => self.build_under(claim, segment, &view, documents).await,
-            None => Err(self.in_vain("its segment is gone")),
+            None => Err(self.discarded("its segment is gone")),
         };
         if built.is_err() {
             self.abort(ClaimKind::IndexBuild, claim).await;
             // Merged meanwhile: the output has all indexes required at that time.
             if self.view().state.segment(id).is_none() {
-                return Ok(Built::Nothing);
+                return Ok(BuildOutcome::Nothing);
             }
         }
         let state = built?;
-        if wanting.is_suspect {
+        if target.is_suspect {
             self.note_repaired(segment);
         }
         let elapsed_ms = self.shared.clock.monotonic_ms().saturating_sub(began_ms);
@@ -222,7 +222,7 @@ impl Namespace {
         metrics.seconds.observe(elapsed_ms as f64 / 1_000.0);
         metrics.rows_total.inc_by(segment.rows);
         tracing::debug!(namespace = %self.name, segment = %id, "index built");
-        Ok(Built::Done(state))
+        Ok(BuildOutcome::Done(state))
     }
 
     /// Builds, uploads and commits an index file under a claim.
@@ -245,7 +245,7 @@ impl Namespace {
             }
         };
         let (built, index) = self.shared.compute.run_background(work).await??;
-        let Reindexed {
+        let RebuiltIndex {
             index: file,
             footer,
             stats,
@@ -264,7 +264,7 @@ impl Namespace {
         });
         let entry = Entry::IndexBuild { claim, built };
         let committed = self.commit_claimed(claim, entry).await?;
-        committed.map_err(|reason| self.in_vain(reason))
+        committed.map_err(|reason| self.discarded(reason))
     }
 
     /// Reads a segment's whole document file and verifies its hash.
@@ -275,7 +275,7 @@ impl Namespace {
             let found = self.shared.bucket.get(&file.path).await?.into_bytes();
             let bytes = found.ok_or_else(|| missing(&file.path))?;
             let (proved, expected) = (bytes.clone(), file.clone());
-            let prove = move || codec::prove_whole(&expected, &proved);
+            let prove = move || codec::verify_object(&expected, &proved);
             let proved = self.shared.compute.run_background(prove).await?;
             reads += 1;
             match proved {
@@ -286,9 +286,9 @@ impl Namespace {
         }
     }
 
-    fn in_vain(&self, reason: &str) -> Error {
+    fn discarded(&self, reason: &str) -> Error {
         Error::unavailable(format!(
-            "an index of namespace `{}` was built in vain: {reason}",
+            "index build of namespace `{}` was discarded: {reason}",
             self.name
         ))
     }

@@ -10,14 +10,14 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::handle::{Namespace, not_found};
-use super::name::{self, Meaning};
-use super::{Engine, Shared, TRIES_MAX, restless};
+use super::name::{self, NameBinding};
+use super::{Engine, Shared, TRIES_MAX, name_contended};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::path::{self, KeyKind};
 use crate::format::record::NameRecord;
-use crate::lsm::state::Life;
+use crate::lsm::state::Lifecycle;
 use crate::lsm::{Entry, State};
-use crate::store::{Resolved, create_once};
+use crate::store::{Ownership, create_once};
 use crate::types::{NamespaceId, NamespaceName, Timestamp};
 
 /// Marker timestamps up to this value denote a purge, which has no grace period.
@@ -52,7 +52,7 @@ impl Engine {
             let namespace = match self.find(name).await {
                 // The documents are being discarded anyway.
                 Err(error) if error.kind() == ErrorKind::Corrupted => {
-                    self.give_up_damage(name, error).await?;
+                    self.repair_for_delete(name, error).await?;
                     continue;
                 }
                 found => found?,
@@ -66,16 +66,16 @@ impl Engine {
                     self.registry.forget(&namespace);
                 }
                 Err(error) if error.kind() == ErrorKind::Corrupted => {
-                    self.give_up_damage(name, error).await?;
+                    self.repair_for_delete(name, error).await?;
                 }
                 outcome => return outcome,
             }
         }
-        Err(restless(name))
+        Err(name_contended(name))
     }
 
     /// Repairs a corrupt name record or log enough to delete the namespace. Errors: `error` if that is impossible.
-    async fn give_up_damage(&self, name: &NamespaceName, error: Error) -> Result<()> {
+    async fn repair_for_delete(&self, name: &NamespaceName, error: Error) -> Result<()> {
         let record = error.detail("object");
         if let Some(record) = record.filter(|key| path::kind_of(key) == KeyKind::Name) {
             return self.restore_name_record(record, false).await;
@@ -119,33 +119,33 @@ impl Engine {
         let bucket = &*self.shared.bucket;
         for _ in 0..TRIES_MAX {
             if let Some(open) = self.registry.find(name).await? {
-                if open.current_view().await?.state.life == Life::Live {
+                if open.current_view().await?.state.life == Lifecycle::Live {
                     return Err(exists(name));
                 }
                 self.registry.forget(&open);
                 continue;
             }
             let next = match name::resolve(bucket, name).await? {
-                Meaning::Live { .. } => continue,
-                Meaning::Nothing { next: 1 } => return Err(not_found(name)),
-                Meaning::Nothing { next } => next,
+                NameBinding::Live { .. } => continue,
+                NameBinding::Nothing { next: 1 } => return Err(not_found(name)),
+                NameBinding::Nothing { next } => next,
             };
             let id = name::dropped_by(bucket, name, next - 1).await?;
             let namespace = self.registry.open_incarnation(name, id, next).await?;
             let state = Arc::clone(&namespace.view().state);
             match state.life {
-                Life::Reaped => return Err(reaped(name)),
+                Lifecycle::Reaped => return Err(reaped(name)),
                 // Another undelete came first.
-                Life::Live if state.restored_by() >= next => continue,
+                Lifecycle::Live if state.restored_by() >= next => continue,
                 // A format level 1 undelete crashed halfway, leaving a live log without a name.
-                Life::Live => {
+                Lifecycle::Live => {
                     namespace.drop_unnamed(&state).await?;
                     continue;
                 }
-                Life::Dropped => {}
+                Lifecycle::Dropped => {}
             }
             let restored = NameRecord::Restored { namespace: id };
-            if let Resolved::Other(_) = name::put_record(bucket, name, next, restored).await? {
+            if let Ownership::Other(_) = name::put_record(bucket, name, next, restored).await? {
                 continue;
             }
             // The name is bound from here on. Only an earlier reap can undo that.
@@ -161,7 +161,7 @@ impl Engine {
                 .with_source(error)),
             };
         }
-        Err(restless(name))
+        Err(name_contended(name))
     }
 }
 
@@ -170,7 +170,7 @@ impl Namespace {
     async fn drop_log(self: &Arc<Self>) -> Result<State> {
         let ended = Mutex::new(None);
         let dropped = self.commit_decided(|state, batch| {
-            if state.life != Life::Live {
+            if state.life != Lifecycle::Live {
                 return Err(not_found(&self.name));
             }
             *ended.lock() = Some(state.clone());
@@ -183,7 +183,7 @@ impl Namespace {
     /// Drops an unnamed log if it is unchanged since `seen`. Returns whether it did.
     pub(super) async fn drop_unnamed(self: &Arc<Self>, seen: &State) -> Result<bool> {
         let dropped = self.commit_decided(|state, batch| {
-            let is_same = state.seq == seen.seq && state.life == Life::Live;
+            let is_same = state.seq == seen.seq && state.life == Lifecycle::Live;
             Ok(is_same.then_some(Entry::Drop { batch }))
         });
         Ok(dropped.await?.is_some())
@@ -196,11 +196,11 @@ impl Namespace {
         let revived = self.commit_decided(|state, _| match state.life {
             // Already restored, regardless of what happened since.
             _ if state.restored_by() >= record => Ok(None),
-            Life::Reaped => Err(reaped(&self.name)),
-            Life::Dropped => Ok(Some(Entry::Undrop {
+            Lifecycle::Reaped => Err(reaped(&self.name)),
+            Lifecycle::Dropped => Ok(Some(Entry::Undrop {
                 record: Some(record),
             })),
-            Life::Live => Ok(None),
+            Lifecycle::Live => Ok(None),
         });
         revived.await.map(drop)
     }

@@ -7,16 +7,16 @@ use super::handle::Namespace;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::path;
 use crate::lsm::{State, truncate};
-use crate::manifest::{self, Written};
-use crate::store::{GetOutcome, Listed};
+use crate::manifest::{self, WriteStatus};
+use crate::store::{GetOutcome, ListEntry};
 use crate::types::{Timestamp, WalSeq};
 
 impl Namespace {
     /// Writes a manifest. Failures are only logged, since the log is authoritative.
     pub(in crate::namespace) async fn put_manifest(&self, state: &State) {
         match manifest::write(&*self.shared.bucket, self.id(), &self.name, state).await {
-            Ok(Written::Done) => {}
-            Ok(Written::Diverged) => self.shared.metrics.wal.divergence_alarms_total.inc(),
+            Ok(WriteStatus::Done) => {}
+            Ok(WriteStatus::Diverged) => self.shared.metrics.wal.divergence_alarms_total.inc(),
             Err(error) => {
                 tracing::warn!(namespace = %self.name, error = %error.chain(), "manifest was not written");
             }
@@ -27,9 +27,9 @@ impl Namespace {
     pub(super) async fn manifests(&self) -> Result<Vec<(WalSeq, Timestamp)>> {
         let prefix = path::manifest_prefix(self.id());
         let listed = self.shared.bucket.list(&prefix, None, None).await?;
-        let manifest = |listed: Listed| match path::parse_manifest(self.id(), &listed.key) {
+        let manifest = |listed: ListEntry| match path::parse_manifest(self.id(), &listed.key) {
             Ok(seq) => Some((seq, listed.last_modified)),
-            Err(error) => self.passed_over(&error),
+            Err(error) => self.skip_unrecognized(&error),
         };
         Ok(listed.into_iter().filter_map(manifest).collect())
     }
@@ -58,7 +58,7 @@ impl Namespace {
     /// Deletes the manifests in `seqs` that an applied truncation has released.
     pub(super) async fn delete_manifests(&self, seqs: impl Iterator<Item = WalSeq>) -> Result<()> {
         let state = Arc::clone(&self.view().state);
-        for seq in seqs.filter(|seq| state.has_given_up(*seq)) {
+        for seq in seqs.filter(|seq| state.has_released(*seq)) {
             let key = path::manifest(self.id(), seq);
             self.shared.bucket.delete(&key).await?;
         }
@@ -66,8 +66,8 @@ impl Namespace {
     }
 
     /// Logs and skips an unrecognized object, so that it does not block cleanup.
-    pub(super) fn passed_over<T>(&self, error: &Error) -> Option<T> {
-        tracing::warn!(namespace = %self.name, error = %error.chain(), "object is passed over");
+    pub(super) fn skip_unrecognized<T>(&self, error: &Error) -> Option<T> {
+        tracing::warn!(namespace = %self.name, error = %error.chain(), "skipping unrecognized object");
         None
     }
 

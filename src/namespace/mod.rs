@@ -5,6 +5,7 @@
 
 mod admission;
 mod ahead;
+mod backoff;
 pub mod bind;
 mod bulk;
 mod claims;
@@ -12,7 +13,7 @@ mod clean;
 mod clusters;
 mod collect;
 mod compact;
-mod deaths;
+mod deletes;
 pub mod describe;
 mod due;
 mod flush;
@@ -33,7 +34,6 @@ mod reap;
 mod registry;
 mod repair;
 mod requests;
-mod rest;
 mod salvage;
 mod stats;
 mod strays;
@@ -54,9 +54,9 @@ use tokio::sync::Semaphore;
 
 use crate::error::{Error, Result};
 use crate::format::corrupt;
-use crate::lsm::state::Life;
+use crate::lsm::state::Lifecycle;
 use crate::lsm::{Segment, State};
-use crate::manifest::{self, Written};
+use crate::manifest::{self, WriteStatus};
 use crate::query::request::Consistency;
 use crate::rows::RowSum;
 use crate::runtime::MemoryBudget;
@@ -65,7 +65,7 @@ use crate::runtime::shutdown::Shutdown;
 use crate::runtime::tasks::Tasks;
 use crate::segment::{SegmentReader, missing};
 use crate::store::cache::{BlockCache, CacheLimits, Disk};
-use crate::store::{Bucket, read_proved};
+use crate::store::{Bucket, read_verified};
 use crate::telemetry::Span;
 use crate::telemetry::metrics::Metrics;
 use crate::types::document::{SchemaSpec, WriteBatch};
@@ -76,25 +76,25 @@ use crate::types::{
 use crate::wal::Wal;
 
 pub use bulk::BulkLoad;
-pub use collect::Collected;
-pub use compact::{Compacted, Earlier};
-pub use due::{Attended, DirtyNote, OpenTail, Waiting};
-pub use flush::Flushed;
-pub use operations::{Ended, Operation};
+pub use collect::GcReport;
+pub use compact::{CompactionReport, RecentMerges};
+pub use due::{AttendOutcome, DirtyNote, OpenTail, UnflushedTail};
+pub use flush::FlushOutcome;
+pub use operations::{Operation, OperationOutcome};
 pub use options::{Compaction, EngineOptions, GarbageCollection, WriteLimits};
-pub use reap::Reaped;
-pub use warm::Warmth;
+pub use reap::ReapReport;
+pub use warm::WarmProgress;
 
 use admission::Admission;
 use describe::{Description, NamespacePage};
 use due::DirtyNotes;
 use handle::{Namespace, View, not_found};
 use operations::Operations;
-use quarantine::{Quarantine, Unreadable};
-use read::{Answer, Gone, PastViews, RESTARTS_MAX, RecallFloor, RecallSample, is_missing};
+use quarantine::{Quarantine, UnreadableNamespaces};
+use read::{Answer, MissingObject, PastViews, RESTARTS_MAX, RecallFloor, RecallSample, is_missing};
 use registry::Registry;
-use repair::Rebuilt;
-use writable::Writable;
+use repair::RebuildOutcome;
+use writable::WriteHealth;
 
 /// Divisor of the tail memory budget that sets the additional budget for historical states.
 const PAST_SHARE: u64 = 8;
@@ -143,11 +143,11 @@ pub(crate) struct Shared {
     pub(crate) compute: Arc<ComputePool>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) tasks: Tasks,
-    pub(crate) writable: Writable,
+    pub(crate) writable: WriteHealth,
     /// Dirty namespaces to announce to other nodes.
     pub(crate) dirty: DirtyNotes,
     pub(crate) quarantine: Quarantine,
-    pub(crate) unreadable: Unreadable,
+    pub(crate) unreadable: UnreadableNamespaces,
     pub(crate) options: EngineOptions,
     /// Memory for the runs of bulk loads.
     bulk: MemoryBudget,
@@ -230,7 +230,7 @@ impl Shared {
             self.cache.keep_source(file.hash, 0, &bytes);
             Ok(decoded)
         };
-        let read = read_proved(&file.path, || self.bucket.get(&file.path), kept);
+        let read = read_verified(&file.path, || self.bucket.get(&file.path), kept);
         read.await?.found().ok_or_else(|| missing(&file.path))
     }
 }
@@ -255,10 +255,10 @@ impl Engine {
             compute: world.compute,
             metrics: world.metrics,
             tasks: Tasks::default(),
-            writable: Writable::default(),
+            writable: WriteHealth::default(),
             dirty: DirtyNotes::default(),
             quarantine: Quarantine::default(),
-            unreadable: Unreadable::default(),
+            unreadable: UnreadableNamespaces::default(),
             cache: Arc::new(BlockCache::new(
                 Arc::clone(&bucket),
                 world.disk,
@@ -310,7 +310,7 @@ impl Engine {
                 seq: view.seq,
             });
         }
-        Err(restless(name))
+        Err(name_contended(name))
     }
 
     /// Schedules a flush within seconds for a client waiting for an up-to-date index. Does nothing if the namespace is not
@@ -351,7 +351,7 @@ impl Engine {
                 outcome => return outcome,
             }
         }
-        Err(restless(name))
+        Err(name_contended(name))
     }
 
     /// Lists live namespaces in order, `limit` of them after `after`. Errors: `Unavailable`. Cancel safe.
@@ -379,14 +379,14 @@ impl Engine {
         });
         let done = receiver
             .await
-            .unwrap_or_else(|_| Err(Error::outcome_unknown("the work ended before it answered")));
+            .unwrap_or_else(|_| Err(Error::outcome_unknown("the task ended without a result")));
         self.shared.noted(done)
     }
 
     /// Flushes all writes acknowledged before this call and waits for completion.
     ///
     /// Errors: `NotFound`, `Unavailable`, `OutcomeUnknown`; no documents are lost. Cancel safe: a started flush continues.
-    pub async fn flush(&self, name: &NamespaceName) -> Result<Flushed> {
+    pub async fn flush(&self, name: &NamespaceName) -> Result<FlushOutcome> {
         let namespace = self.find(name).await?;
         self.on_a_task(async move { namespace.flush().await }).await
     }
@@ -396,14 +396,14 @@ impl Engine {
     pub async fn rebuild_index(&self, name: &NamespaceName, index: &str) -> Result<bool> {
         let (namespace, index) = (self.find(name).await?, index.to_owned());
         let rebuilt = async move { namespace.rebuild_index(&index).await };
-        Ok(self.on_a_task(rebuilt).await? == Rebuilt::Done)
+        Ok(self.on_a_task(rebuilt).await? == RebuildOutcome::Done)
     }
 
     /// Checksums all documents with a full scan. Flushes and merges preserve the sum. Errors: as `query`.
     pub async fn row_sum(&self, name: &NamespaceName) -> Result<(WalSeq, RowSum)> {
         let namespace = self.find(name).await?;
         let view = namespace.view_at(Consistency::Strong).await?;
-        if view.state.life != Life::Live {
+        if view.state.life != Lifecycle::Live {
             return Err(not_found(name));
         }
         let summed = namespace.row_sum(&view).await;
@@ -415,15 +415,15 @@ impl Engine {
     pub async fn write_manifest(&self, name: &NamespaceName) -> Result<()> {
         let namespace = self.find(name).await?;
         let view = namespace.view_at(Consistency::Strong).await?;
-        if view.state.life != Life::Live {
+        if view.state.life != Lifecycle::Live {
             return Err(not_found(name));
         }
         let bucket = &*self.shared.bucket;
         let written = manifest::write(bucket, namespace.id(), &namespace.name, &view.state).await?;
         match written {
-            Written::Done => Ok(()),
-            Written::Diverged => Err(Error::corrupted(format!(
-                "the manifest of namespace `{name}` at {} is there with other bytes",
+            WriteStatus::Done => Ok(()),
+            WriteStatus::Diverged => Err(Error::corrupted(format!(
+                "the manifest of namespace `{name}` at {} already exists with different contents",
                 view.seq
             ))),
         }
@@ -433,7 +433,7 @@ impl Engine {
     ///
     /// Errors: `NotFound`, `Unavailable`; `Corrupted` naming an unreadable manifest. Live objects are never deleted. Cancel
     /// safe: a started pass continues.
-    pub async fn collect(&self, name: &NamespaceName, dry_run: bool) -> Result<Collected> {
+    pub async fn collect(&self, name: &NamespaceName, dry_run: bool) -> Result<GcReport> {
         let namespace = self.find(name).await?;
         self.on_a_task(async move { namespace.collect(dry_run).await })
             .await
@@ -470,14 +470,14 @@ fn creates(batch: &WriteBatch) -> bool {
 async fn counted(namespace: &Arc<Namespace>) -> Result<Answer<(Arc<View>, u64, u64)>> {
     let mut view = namespace.view_at(Consistency::Strong).await?;
     for _ in 0..RESTARTS_MAX {
-        if view.state.life != Life::Live {
+        if view.state.life != Lifecycle::Live {
             return Ok(Answer::Dropped);
         }
         match namespace.live_totals(&view).await {
             Ok((rows, bytes)) => return Ok(Answer::Is((view, rows, bytes))),
             Err(error) if is_missing(&error) => match namespace.gone(error).await? {
-                Gone::Replaced(newest) => view = newest,
-                Gone::Lost(damage) => return Err(damage),
+                MissingObject::Replaced(newest) => view = newest,
+                MissingObject::Lost(damage) => return Err(damage),
             },
             Err(error) => return Err(error),
         }
@@ -486,9 +486,9 @@ async fn counted(namespace: &Arc<Namespace>) -> Result<Answer<(Arc<View>, u64, u
     Ok(Answer::Is((view, rows, bytes)))
 }
 
-fn restless(name: &NamespaceName) -> Error {
+fn name_contended(name: &NamespaceName) -> Error {
     Error::unavailable(format!(
-        "namespace `{name}` was dropped and created {TRIES_MAX} times meanwhile"
+        "namespace `{name}` was dropped and created {TRIES_MAX} times during this request"
     ))
     .with_retry_after_ms(1_000)
 }

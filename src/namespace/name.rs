@@ -8,17 +8,17 @@ use crate::format::path::{self, NameKey};
 use crate::format::record::{self, Genesis, Hint, NameRecord};
 use crate::lsm::invariant;
 use crate::runtime::{FailPoint, failpoint};
-use crate::store::{Bucket, GetOutcome, Listed, Resolved, create_once, read_proved};
+use crate::store::{Bucket, GetOutcome, ListEntry, Ownership, create_once, read_verified};
 use crate::types::{NamespaceId, NamespaceName};
 
 use super::describe::NamespacePage;
 
 /// Keys per list request.
-const KEYS_A_REQUEST: usize = 1_000;
+const KEYS_PER_REQUEST: usize = 1_000;
 
 /// The result of resolving a name.
 #[derive(Debug)]
-pub(crate) enum Meaning {
+pub(crate) enum NameBinding {
     /// The name is unbound. Record `next` would bind it.
     Nothing {
         /// Number of the record to create.
@@ -38,7 +38,7 @@ pub(crate) enum Meaning {
 /// Resolves a name: one LIST concurrent with the hint read, then a read of the newest record.
 ///
 /// Errors: `Unavailable`; `Corrupted` if the records are not dense or not readable.
-pub(crate) async fn resolve(bucket: &dyn Bucket, name: &NamespaceName) -> Result<Meaning> {
+pub(crate) async fn resolve(bucket: &dyn Bucket, name: &NamespaceName) -> Result<NameBinding> {
     let (newest, hint) = look(bucket, name).await?;
     means(bucket, name, newest, hint.map(|hint| hint.namespace)).await
 }
@@ -83,12 +83,12 @@ pub(crate) async fn means(
     name: &NamespaceName,
     newest: u64,
     hinted: Option<NamespaceId>,
-) -> Result<Meaning> {
+) -> Result<NameBinding> {
     if newest.is_multiple_of(2) {
-        return Ok(Meaning::Nothing { next: newest + 1 });
+        return Ok(NameBinding::Nothing { next: newest + 1 });
     }
     let key = path::name_record(name, newest);
-    let read = read_proved(
+    let read = read_verified(
         &key,
         || bucket.get(&key),
         |bytes| record::decode(&key, &bytes),
@@ -103,7 +103,7 @@ pub(crate) async fn means(
                 // Either the hint is from an earlier incarnation, or the record belongs to another name.
                 born_as(bucket, id, name, &key).await?;
             }
-            Ok(Meaning::Live {
+            Ok(NameBinding::Live {
                 id,
                 record: newest,
                 restores: matches!(found, NameRecord::Restored { .. }),
@@ -125,7 +125,7 @@ async fn born_as(
 ) -> Result<()> {
     let genesis = path::genesis(id);
     let decode = |bytes: Bytes| record::decode::<Genesis>(&genesis, &bytes);
-    let read = read_proved(&genesis, || bucket.get(&genesis), decode);
+    let read = read_verified(&genesis, || bucket.get(&genesis), decode);
     match read.await?.found() {
         Some(Genesis::Created { name: born }) if born != name.as_str() => {
             Err(corrupt(key, "name", name, born))
@@ -136,7 +136,7 @@ async fn born_as(
 }
 
 /// Returns the highest record number in a listing, or 0. Records are dense, so a gap is corruption.
-pub(crate) fn newest_record(name: &NamespaceName, listed: &[Listed]) -> Result<u64> {
+pub(crate) fn newest_record(name: &NamespaceName, listed: &[ListEntry]) -> Result<u64> {
     let mut newest = 0;
     for object in listed {
         if let (_, NameKey::Record(k)) = path::parse_name_key(&object.key)? {
@@ -161,7 +161,7 @@ pub(crate) async fn dropped_by(
 ) -> Result<NamespaceId> {
     let key = path::name_record(name, k);
     let decode = |bytes: Bytes| record::decode::<NameRecord>(&key, &bytes);
-    let read = read_proved(&key, || bucket.get(&key), decode);
+    let read = read_verified(&key, || bucket.get(&key), decode);
     match read.await?.found() {
         Some(NameRecord::Dropped { namespace }) => Ok(namespace),
         found => Err(corrupt(
@@ -182,7 +182,7 @@ pub(crate) async fn put_record(
     name: &NamespaceName,
     k: u64,
     entry: NameRecord,
-) -> Result<Resolved> {
+) -> Result<Ownership> {
     let bytes = Bytes::from(record::encode(&entry));
     let key = path::name_record(name, k);
     let creating = failpoint::reach(FailPoint::N1);
@@ -218,7 +218,11 @@ pub(crate) async fn list(
     let mut current: Option<(NamespaceName, u64)> = None;
     loop {
         let listed = bucket
-            .list(&listed_prefix, start_after.as_deref(), Some(KEYS_A_REQUEST))
+            .list(
+                &listed_prefix,
+                start_after.as_deref(),
+                Some(KEYS_PER_REQUEST),
+            )
             .await?;
         for object in &listed {
             let (name, key) = path::parse_name_key(&object.key)?;
@@ -232,7 +236,7 @@ pub(crate) async fn list(
                 *newest = k;
             }
         }
-        if listed.len() < KEYS_A_REQUEST {
+        if listed.len() < KEYS_PER_REQUEST {
             page.close(current, limit);
             return Ok(page);
         }

@@ -6,7 +6,7 @@ use super::{Engine, TRIES_MAX};
 use crate::error::{Error, Result};
 use crate::format::path::{self, NameKey};
 use crate::format::record::{self, NameRecord};
-use crate::lsm::state::Life;
+use crate::lsm::state::Lifecycle;
 use crate::types::{NamespaceId, NamespaceName};
 
 impl Engine {
@@ -16,18 +16,20 @@ impl Engine {
     /// Errors: `Corrupted` if the record cannot be reconstructed; `Unavailable`. Cancel safe.
     pub(super) async fn restore_name_record(&self, key: &str, search: bool) -> Result<()> {
         let (name, NameKey::Record(k)) = path::parse_name_key(key)? else {
-            return Err(Error::corrupted(format!("object `{key}` is no record")));
+            return Err(Error::corrupted(format!(
+                "object `{key}` is not a name record"
+            )));
         };
         for _ in 0..TRIES_MAX {
-            let before = self.said(&name, k - 1).await?;
-            let after = self.said(&name, k + 1).await?;
+            let before = self.recorded_id(&name, k - 1).await?;
+            let after = self.recorded_id(&name, k + 1).await?;
             let namespace = match (k.is_multiple_of(2), before, after) {
                 (true, Some(id), _) | (false, _, Some(id)) => Some(id),
                 (true, None, _) => None,
                 (false, _, None) => self.living(&name, search).await?,
             };
             // Deleted meanwhile: retry with the new drop record.
-            if namespace.is_none() && self.said(&name, k + 1).await? != after {
+            if namespace.is_none() && self.recorded_id(&name, k + 1).await? != after {
                 continue;
             }
             let Some(namespace) = namespace else { break };
@@ -37,17 +39,17 @@ impl Engine {
                 false => NameRecord::Created { namespace },
             };
             put_back(&*self.shared.bucket, key, &record).await?;
-            tracing::warn!(namespace = %name, object_key = %key, "damaged name record was written again");
+            tracing::warn!(namespace = %name, object_key = %key, "rewrote damaged name record");
             return Ok(());
         }
         Err(Error::corrupted(format!(
-            "name record `{key}` is damaged, and nothing tells which namespace it named: put it from a backup over it"
+            "name record `{key}` is damaged and cannot be reconstructed: overwrite it from a backup"
         ))
         .with_detail("object", key))
     }
 
     /// Returns the incarnation in record `k`, or `None` if the record is missing or unreadable.
-    async fn said(&self, name: &NamespaceName, k: u64) -> Result<Option<NamespaceId>> {
+    async fn recorded_id(&self, name: &NamespaceName, k: u64) -> Result<Option<NamespaceId>> {
         if k == 0 {
             return Ok(None);
         }
@@ -92,6 +94,6 @@ impl Engine {
             return Ok(false);
         }
         let namespace = self.registry.open_incarnation(name, id, 0).await?;
-        Ok(namespace.view().state.life == Life::Live)
+        Ok(namespace.view().state.life == Lifecycle::Live)
     }
 }

@@ -9,11 +9,11 @@ use super::Shared;
 use super::handle::Log;
 use crate::error::{Error, Result};
 use crate::format::{Slot, path};
-use crate::lsm::state::Life;
-use crate::lsm::{Anchor, Applied, Entry, Rotation, State, Tail};
-use crate::manifest::{self, Origin, Wanted};
+use crate::lsm::state::Lifecycle;
+use crate::lsm::{Anchor, ApplyOutcome, Entry, Rotation, State, Tail};
+use crate::manifest::{self, LoadOptions, Origin};
 use crate::types::{SlotName, WalSeq};
-use crate::wal::{Advanced, Proof, Wal};
+use crate::wal::{AdvanceOutcome, Proof, Wal};
 
 /// Slots read at once.
 const SLOTS_IN_FLIGHT: usize = 16;
@@ -31,12 +31,12 @@ pub(crate) async fn open_log(
     wal: &Wal,
     hinted: Option<State>,
 ) -> Result<Log> {
-    let (mut hinted, mut wanted) = (hinted, Wanted::ANY);
+    let (mut hinted, mut wanted) = (hinted, LoadOptions::ANY);
     // The first manifest corruption, and the last manifest that did not match the log.
     let (mut damage, mut unfit): (Option<Error>, Option<WalSeq>) = (None, None);
     for _ in 0..TRIES_MAX {
         if let Some(state) = hinted.take() {
-            if let Opened::Is(log) = open_from(wal, state, NEWEST).await? {
+            if let OpenOutcome::Is(log) = open_from(wal, state, NEWEST).await? {
                 return Ok(log);
             }
             continue;
@@ -56,8 +56,8 @@ pub(crate) async fn open_log(
         };
         let seq = state.seq;
         let slot = match open_from(wal, state, NEWEST).await? {
-            Opened::Is(log) => return Ok(log),
-            Opened::Unfit(slot) => slot,
+            OpenOutcome::Is(log) => return Ok(log),
+            OpenOutcome::Unfit(slot) => slot,
         };
         match origin {
             None => {}
@@ -81,7 +81,7 @@ pub(crate) async fn open_log(
 }
 
 /// A log at a historical state.
-pub(crate) struct Past {
+pub(crate) struct HistoricalLog {
     pub(crate) log: Log,
     /// Whether replay began at the first slot. If so, the caller must then check that the log was never truncated.
     pub(crate) from_start: bool,
@@ -94,8 +94,8 @@ pub(crate) async fn open_log_at(
     shared: &Arc<Shared>,
     wal: &Wal,
     seq: WalSeq,
-) -> Result<Option<Past>> {
-    let wanted = Wanted {
+) -> Result<Option<HistoricalLog>> {
+    let wanted = LoadOptions {
         below: Some(seq.next()),
         head: true,
     };
@@ -109,13 +109,13 @@ pub(crate) async fn open_log_at(
         None => State::initial(Rotation::default()),
     };
     Ok(match open_from(wal, base, seq).await? {
-        Opened::Is(log) if log.state.seq == seq => Some(Past { log, from_start }),
-        Opened::Is(_) | Opened::Unfit(_) => None,
+        OpenOutcome::Is(log) if log.state.seq == seq => Some(HistoricalLog { log, from_start }),
+        OpenOutcome::Is(_) | OpenOutcome::Unfit(_) => None,
     })
 }
 
 /// The outcome of opening a log from a base state.
-enum Opened {
+enum OpenOutcome {
     Is(Log),
     /// The log was truncated concurrently, a hint was stale, or this slot does not match the state.
     Unfit(SlotName),
@@ -124,31 +124,31 @@ enum Opened {
 fn misfit(wal: &Wal, seq: WalSeq, slot: SlotName) -> Error {
     let (manifest, slot) = (path::manifest(wal.id(), seq), path::slot(wal.id(), slot));
     Error::corrupted(format!(
-        "object `{manifest}` and the log do not fit: slot `{slot}` is missing, or not the one it knows"
+        "object `{manifest}` does not match the log: slot `{slot}` is missing or differs"
     ))
     .with_detail("object", manifest)
     .with_detail("slot", slot)
 }
 
-async fn open_from(wal: &Wal, base: State, until: WalSeq) -> Result<Opened> {
+async fn open_from(wal: &Wal, base: State, until: WalSeq) -> Result<OpenOutcome> {
     let (mut log, below) = match recall(wal, base).await? {
-        Recalled::Is(log, below) => (*log, below),
-        Recalled::Lacks(slot) => return Ok(Opened::Unfit(slot)),
+        TailLoad::Is(log, below) => (*log, below),
+        TailLoad::Lacks(slot) => return Ok(OpenOutcome::Unfit(slot)),
     };
     // A reaped state is final, and its slots may be gone.
-    if log.state.life == Life::Reaped {
-        return Ok(Opened::Is(log));
+    if log.state.life == Lifecycle::Reaped {
+        return Ok(OpenOutcome::Is(log));
     }
     let next = log.state.next_slot();
     let advanced = wal.advance_until((*log.state).clone(), until);
     let (advanced, holds) = try_join(advanced, below.hold(wal)).await?;
     let (state, adopted, proof) = match advanced {
-        Advanced::Current {
+        AdvanceOutcome::Current {
             state,
             adopted,
             proof,
         } if holds => (state, adopted, proof),
-        _ => return Ok(Opened::Unfit(anchored(below.oldest, next))),
+        _ => return Ok(OpenOutcome::Unfit(anchored(below.oldest, next))),
     };
     if state.seq == WalSeq(0) {
         let slot = path::slot(wal.id(), state.next_slot());
@@ -160,24 +160,24 @@ async fn open_from(wal: &Wal, base: State, until: WalSeq) -> Result<Opened> {
     }
     log.adopt(Arc::from(state), &adopted)?;
     log.proof = proof;
-    Ok(Opened::Is(log))
+    Ok(OpenOutcome::Is(log))
 }
 
 /// The outcome of loading a state's tail.
-pub(crate) enum Recalled {
+pub(crate) enum TailLoad {
     /// The log, not yet proven current. It is valid only if the tail's anchor holds.
-    Is(Box<Log>, Below),
+    Is(Box<Log>, TailAnchor),
     /// This slot of the tail no longer exists.
     Lacks(SlotName),
 }
 
 /// The anchor of the slots that a tail was loaded from.
-pub(crate) struct Below {
+pub(crate) struct TailAnchor {
     oldest: Anchor,
     any: bool,
 }
 
-impl Below {
+impl TailAnchor {
     /// Whether the slots belong to the log. Checks the oldest block read, since a head does not cover earlier blocks. Call
     /// it after reading the slots.
     pub(crate) async fn hold(&self, wal: &Wal) -> Result<bool> {
@@ -186,13 +186,13 @@ impl Below {
 }
 
 /// Reads the tail of a state. Errors: `Unavailable`; `Corrupted` naming the slot. Cancel safe.
-pub(crate) async fn recall(wal: &Wal, base: State) -> Result<Recalled> {
+pub(crate) async fn recall(wal: &Wal, base: State) -> Result<TailLoad> {
     let oldest = base.tail_anchor();
     let slots = match base.life {
-        Life::Reaped => Vec::new(),
+        Lifecycle::Reaped => Vec::new(),
         _ => match read_known(wal, &base).await? {
-            Known::All(slots) => slots,
-            Known::Lacks(slot) => return Ok(Recalled::Lacks(slot)),
+            TailSlots::All(slots) => slots,
+            TailSlots::Lacks(slot) => return Ok(TailLoad::Lacks(slot)),
         },
     };
     let state = Arc::new(base);
@@ -203,7 +203,7 @@ pub(crate) async fn recall(wal: &Wal, base: State) -> Result<Recalled> {
     };
     log.adopt(state, &slots)?;
     let any = !slots.is_empty();
-    Ok(Recalled::Is(Box::new(log), Below { oldest, any }))
+    Ok(TailLoad::Is(Box::new(log), TailAnchor { oldest, any }))
 }
 
 /// The slot of an anchor, or `next` if it has none.
@@ -215,14 +215,14 @@ fn anchored(anchor: Anchor, next: SlotName) -> SlotName {
 }
 
 /// The tail slots that a state covers.
-enum Known {
-    All(Vec<(Slot, Applied)>),
+enum TailSlots {
+    All(Vec<(Slot, ApplyOutcome)>),
     /// This slot is missing.
     Lacks(SlotName),
 }
 
 /// Reads the tail slots that the state already covers.
-async fn read_known(wal: &Wal, base: &State) -> Result<Known> {
+async fn read_known(wal: &Wal, base: &State) -> Result<TailSlots> {
     let seqs = base.flushed_seq.0 + 1..=base.seq.0;
     // State invariants guarantee a slot for each seq.
     let slots = seqs.map(|seq| base.slot_of(WalSeq(seq)).ok_or(base.next_slot()));
@@ -238,13 +238,13 @@ async fn read_known(wal: &Wal, base: &State) -> Result<Known> {
         .await?;
     let whole: std::result::Result<Vec<Slot>, SlotName> = read.into_iter().collect();
     Ok(match whole {
-        Err(slot) => Known::Lacks(slot),
-        Ok(slots) => Known::All(
+        Err(slot) => TailSlots::Lacks(slot),
+        Ok(slots) => TailSlots::All(
             slots
                 .into_iter()
                 // Only writes have rows, and a correct writer never appends one that has no effect.
                 .filter(|slot| matches!(slot.entry, Entry::Write(_)))
-                .map(|slot| (slot, Applied::Effective))
+                .map(|slot| (slot, ApplyOutcome::Effective))
                 .collect(),
         ),
     })

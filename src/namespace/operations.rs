@@ -11,7 +11,7 @@ use futures::future::{BoxFuture, Shared};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use super::{Compacted, Engine};
+use super::{CompactionReport, Engine};
 use crate::error::{Error, ErrorKind, Result};
 use crate::types::{NamespaceName, Timestamp};
 
@@ -20,11 +20,11 @@ const REMEMBERED_MAX: usize = 256;
 
 /// The outcome and end time of an operation.
 #[derive(Debug)]
-pub struct Ended {
+pub struct OperationOutcome {
     /// End time, by this node's clock.
     pub at: Timestamp,
     /// The result. Errors: those of the work; `OutcomeUnknown` if it did not finish.
-    pub outcome: Result<Compacted>,
+    pub outcome: Result<CompactionReport>,
 }
 
 /// A manually requested merge.
@@ -34,7 +34,7 @@ pub struct Operation {
     namespace: NamespaceName,
     /// Start time, by this node's clock.
     pub began_at: Timestamp,
-    ended: Shared<BoxFuture<'static, Arc<Ended>>>,
+    ended: Shared<BoxFuture<'static, Arc<OperationOutcome>>>,
 }
 
 impl Operation {
@@ -44,18 +44,18 @@ impl Operation {
     }
 
     /// Waits until the operation succeeds or fails. Cancel safe.
-    pub async fn ended(&self) -> Arc<Ended> {
+    pub async fn ended(&self) -> Arc<OperationOutcome> {
         self.ended.clone().await
     }
 
     /// Returns the outcome without waiting, if there is one.
-    pub fn has_ended(&self) -> Option<Arc<Ended>> {
+    pub fn has_ended(&self) -> Option<Arc<OperationOutcome>> {
         self.ended.clone().now_or_never()
     }
 }
 
 /// The sender of an operation's outcome.
-type Teller = oneshot::Sender<Ended>;
+type OutcomeSender = oneshot::Sender<OperationOutcome>;
 
 /// The operations that this node tracks, oldest first.
 #[derive(Debug, Default)]
@@ -68,23 +68,23 @@ impl Operations {
         namespace: &NamespaceName,
         id: u128,
         began_at: Timestamp,
-    ) -> Result<(Arc<Operation>, Teller)> {
+    ) -> Result<(Arc<Operation>, OutcomeSender)> {
         let mut known = self.0.lock();
         if known.len() >= REMEMBERED_MAX {
             let mut ended = known.iter();
             let Some(oldest) = ended.position(|operation| operation.has_ended().is_some()) else {
                 return Err(Error::unavailable(format!(
-                    "{REMEMBERED_MAX} operations run already on this node"
+                    "{REMEMBERED_MAX} operations are already running on this node"
                 ))
                 .with_retry_after_ms(5_000));
             };
             known.remove(oldest);
         }
-        let (teller, told) = oneshot::channel();
+        let (sender, told) = oneshot::channel();
         let ended = told.map(move |told| {
-            Arc::new(told.unwrap_or_else(|_| Ended {
+            Arc::new(told.unwrap_or_else(|_| OperationOutcome {
                 at: began_at,
-                outcome: Err(Error::outcome_unknown("the work ended before it answered")),
+                outcome: Err(Error::outcome_unknown("the task ended without a result")),
             }))
         });
         let operation = Arc::new(Operation {
@@ -94,7 +94,7 @@ impl Operations {
             ended: ended.boxed().shared(),
         });
         known.push_back(Arc::clone(&operation));
-        Ok((operation, teller))
+        Ok((operation, sender))
     }
 
     fn find(&self, namespace: &NamespaceName, token: &str) -> Option<Arc<Operation>> {
@@ -112,7 +112,7 @@ impl Engine {
     ///
     /// Errors: `NotFound`, `Unavailable`, `OutcomeUnknown`; `Corrupted` naming the object; no documents are lost. Cancel
     /// safe: a started merge continues.
-    pub async fn compact(&self, name: &NamespaceName, if_needed: bool) -> Result<Compacted> {
+    pub async fn compact(&self, name: &NamespaceName, if_needed: bool) -> Result<CompactionReport> {
         let operation = self.begin_compaction(name, if_needed).await?;
         match &operation.ended().await.outcome {
             Ok(compacted) => Ok(compacted.clone()),
@@ -129,12 +129,12 @@ impl Engine {
         let namespace = self.find(name).await?;
         let shared = Arc::clone(&self.shared);
         let id = shared.entropy.next_u128();
-        let (operation, teller) = self.operations.begin(name, id, shared.clock.now())?;
+        let (operation, sender) = self.operations.begin(name, id, shared.clock.now())?;
         self.shared.tasks.spawn(async move {
             let outcome = shared.noted(namespace.compact(if_needed).await);
             let at = shared.clock.now();
             // The receiver may have been dropped.
-            let _ = teller.send(Ended { at, outcome });
+            let _ = sender.send(OperationOutcome { at, outcome });
         });
         Ok(operation)
     }
@@ -145,7 +145,7 @@ impl Engine {
             Error::new(
                 ErrorKind::NotFound,
                 "operation_not_found",
-                format!("this node knows no operation `{token}` on namespace `{name}`"),
+                format!("this node has no operation `{token}` on namespace `{name}`"),
             )
         })
     }
@@ -159,24 +159,24 @@ mod tests {
         NamespaceName::parse(text).expect("a legal name")
     }
 
-    fn begin(operations: &Operations, id: u128) -> Result<(Arc<Operation>, Teller)> {
+    fn begin(operations: &Operations, id: u128) -> Result<(Arc<Operation>, OutcomeSender)> {
         operations.begin(&name("books"), id, Timestamp(5))
     }
 
     #[tokio::test]
     async fn operation_is_known_by_name_and_token_and_tells_its_outcome_as_often_as_asked() {
         let operations = Operations::default();
-        let (operation, teller) = begin(&operations, 7).expect("room");
+        let (operation, sender) = begin(&operations, 7).expect("room");
         let token = operation.token();
         assert!(operations.find(&name("films"), &token).is_none());
         assert!(operations.find(&name("books"), "7").is_none());
         let found = operations.find(&name("books"), &token).expect("known");
         assert!(found.has_ended().is_none());
-        let ended = Ended {
+        let ended = OperationOutcome {
             at: Timestamp(9),
             outcome: Err(Error::unavailable("claimed")),
         };
-        teller.send(ended).expect("somebody listens");
+        sender.send(ended).expect("somebody listens");
         for _ in 0..2 {
             let ended = found.has_ended().expect("it was told");
             assert_eq!(ended.at, Timestamp(9));
@@ -187,8 +187,8 @@ mod tests {
 
     #[tokio::test]
     async fn operation_that_never_answers_has_ended_with_an_unknown_outcome() {
-        let (operation, teller) = begin(&Operations::default(), 7).expect("room");
-        drop(teller);
+        let (operation, sender) = begin(&Operations::default(), 7).expect("room");
+        drop(sender);
         let ended = operation.ended().await;
         let error = ended.outcome.as_ref().expect_err("nobody answers");
         assert_eq!(error.code(), "outcome_unknown");
@@ -203,7 +203,7 @@ mod tests {
         let refused = begin(&operations, 999).expect_err("full");
         assert_eq!(refused.code(), "unavailable");
         drop(running.split_off(10));
-        let (_kept, _teller) = begin(&operations, 999).expect("room again");
+        let (_kept, _sender) = begin(&operations, 999).expect("room again");
         let knows = |id: u128| operations.find(&name("books"), &format!("{id:032x}"));
         assert!(knows(9).is_some() && knows(10).is_none() && knows(11).is_some());
         assert!(knows(999).is_some());

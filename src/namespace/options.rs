@@ -1,7 +1,7 @@
 //! Engine options and per-write limits.
 
 use crate::lsm::{Link, Policy, Rotation};
-use crate::types::settings::Merging;
+use crate::types::settings::MergeSettings;
 use crate::types::{NamespaceSchema, limits};
 use crate::wal::WalOptions;
 
@@ -96,8 +96,8 @@ pub struct Compaction {
 
 impl Compaction {
     /// Applies a namespace's overrides.
-    pub fn of(self, merging: &Merging) -> Self {
-        let Merging {
+    pub fn of(self, merging: &MergeSettings) -> Self {
+        let MergeSettings {
             enabled,
             max_segments,
             dead_rows,

@@ -68,9 +68,9 @@ impl Quarantine {
 
 /// Namespaces whose last read on this server failed, each with the offending object.
 #[derive(Debug, Default)]
-pub(crate) struct Unreadable(Mutex<BTreeMap<NamespaceName, String>>);
+pub(crate) struct UnreadableNamespaces(Mutex<BTreeMap<NamespaceName, String>>);
 
-impl Unreadable {
+impl UnreadableNamespaces {
     /// Records the outcome of reading a namespace.
     pub(crate) fn note<T>(&self, name: &NamespaceName, outcome: &Result<T, Error>) {
         let object = match outcome {
@@ -133,7 +133,7 @@ impl Shared {
             expected = error.detail("expected"),
             found = error.detail("found"),
             error = %error.chain(),
-            "object is damaged, it is marked"
+            "quarantining damaged object"
         );
         let text = |text: &str| text.chars().take(TEXT_MAX).collect::<String>();
         let marker = Marker {

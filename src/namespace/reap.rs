@@ -11,24 +11,24 @@ use bytes::Bytes;
 use futures::stream::{self, StreamExt, TryStreamExt};
 
 use super::lifecycle::{is_purge, purged};
-use super::name::{self, Meaning};
+use super::name::{self, NameBinding};
 use super::{Engine, Namespace, Shared};
 use crate::error::{Error, Result};
 use crate::format::record::{self, Genesis};
 use crate::format::{manifest as codec, path};
-use crate::lsm::state::Life;
+use crate::lsm::state::Lifecycle;
 use crate::lsm::{Entry, State};
-use crate::store::{Resolved, StoreKind, create_once, read_proved};
+use crate::store::{Ownership, StoreKind, create_once, read_verified};
 use crate::types::{NamespaceId, NamespaceName, Timestamp};
 
 /// Markers per list request.
-const MARKS_A_REQUEST: usize = 1_000;
+const MARKS_PER_REQUEST: usize = 1_000;
 /// Objects deleted at once.
 const REQUESTS_AT_ONCE: usize = 8;
 
 /// The result of a reaper pass.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Reaped {
+pub struct ReapReport {
     /// Namespaces that had objects deleted.
     pub namespaces: u64,
     /// Objects deleted.
@@ -38,7 +38,7 @@ pub struct Reaped {
 }
 
 /// The outcome of reaping one namespace.
-enum Left {
+enum ReapOutcome {
     /// There is nothing to do any more.
     Nothing,
     /// The namespace is live: the marker is from an earlier delete.
@@ -64,7 +64,7 @@ impl Engine {
             engine.shared.reaping.store(false, Ordering::Release);
             if let Err(error) = reaped {
                 engine.shared.metrics.gc.failures_total.inc();
-                tracing::warn!(error = %error.chain(), "dropped namespaces were not looked for");
+                tracing::warn!(error = %error.chain(), "reaper pass failed");
             }
         });
     }
@@ -73,13 +73,13 @@ impl Engine {
     ///
     /// With `dry_run`, only counts. Failed removals are logged and left for the next pass. Errors: `Unavailable` if the
     /// markers cannot be listed. Cancel safe.
-    pub async fn reap(&self, dry_run: bool) -> Result<Reaped> {
+    pub async fn reap(&self, dry_run: bool) -> Result<ReapReport> {
         let bucket = &self.shared.bucket;
         let grace_ms = i64::try_from(self.shared.options.gc.undelete_grace_ms).unwrap_or(i64::MAX);
-        let mut reaped = Reaped::default();
+        let mut reaped = ReapReport::default();
         let mut after: Option<String> = None;
         loop {
-            let listed = bucket.list(path::DROPPED, after.as_deref(), Some(MARKS_A_REQUEST));
+            let listed = bucket.list(path::DROPPED, after.as_deref(), Some(MARKS_PER_REQUEST));
             let listed = listed.await?;
             if listed.is_empty() {
                 return Ok(reaped);
@@ -89,7 +89,7 @@ impl Engine {
                 let (since, id) = match path::parse_dropped(&object.key) {
                     Ok(mark) => mark,
                     Err(error) => {
-                        tracing::warn!(error = %error.chain(), "object is passed over");
+                        tracing::warn!(error = %error.chain(), "skipping unrecognized object");
                         continue;
                     }
                 };
@@ -103,17 +103,17 @@ impl Engine {
                     false => self.reap_one(id, since, now).await,
                 };
                 match left {
-                    Ok(Left::Nothing) if dry_run => {}
-                    Ok(Left::Nothing) => bucket.delete(&object.key).await?,
-                    Ok(Left::Alive(namespace)) if !dry_run => {
+                    Ok(ReapOutcome::Nothing) if dry_run => {}
+                    Ok(ReapOutcome::Nothing) => bucket.delete(&object.key).await?,
+                    Ok(ReapOutcome::Alive(namespace)) if !dry_run => {
                         self.unmark(&namespace, &object.key, since).await?;
                     }
-                    Ok(Left::Alive(_)) => {}
-                    Ok(Left::Deleted(objects)) => {
+                    Ok(ReapOutcome::Alive(_)) => {}
+                    Ok(ReapOutcome::Deleted(objects)) => {
                         reaped.namespaces += 1;
                         reaped.objects += objects;
                     }
-                    Ok(Left::Held) => reaped.waiting += 1,
+                    Ok(ReapOutcome::Held) => reaped.waiting += 1,
                     Err(error) => {
                         reaped.waiting += 1;
                         self.shared.metrics.gc.failures_total.inc();
@@ -123,40 +123,45 @@ impl Engine {
                 }
             }
             match listed.last() {
-                Some(last) if listed.len() == MARKS_A_REQUEST => after = Some(last.key.clone()),
+                Some(last) if listed.len() == MARKS_PER_REQUEST => after = Some(last.key.clone()),
                 _ => return Ok(reaped),
             }
         }
     }
 
-    async fn reap_one(&self, id: NamespaceId, since: Timestamp, now: Timestamp) -> Result<Left> {
+    async fn reap_one(
+        &self,
+        id: NamespaceId,
+        since: Timestamp,
+        now: Timestamp,
+    ) -> Result<ReapOutcome> {
         let shared = &self.shared;
         let Some(name) = born_as(shared, id).await? else {
-            return Ok(Left::Nothing);
+            return Ok(ReapOutcome::Nothing);
         };
         let namespace = self.registry.open_incarnation(&name, id, 0).await?;
         let mut state = Arc::clone(&namespace.view().state);
-        if state.life != Life::Reaped {
+        if state.life != Lifecycle::Reaped {
             if let Some(left) = self.not_over(&name, &namespace, &state, since).await? {
                 return Ok(left);
             }
             // Any commit since the name was resolved, especially an undelete, defers the reap.
             let reap = |newest: &State, _| Ok((newest.seq == state.seq).then_some(Entry::Reap));
             if namespace.commit_decided(reap).await?.is_none() {
-                return Ok(Left::Held);
+                return Ok(ReapOutcome::Held);
             }
             shared.metrics.gc.reaped_total.inc();
             state = Arc::clone(&namespace.view().state);
-            if state.life != Life::Reaped {
-                return Ok(Left::Held);
+            if state.life != Lifecycle::Reaped {
+                return Ok(ReapOutcome::Held);
             }
         }
         let tombstone = path::manifest(id, state.seq);
         let bytes = Bytes::from(codec::encode(&state));
-        if let Resolved::Other(_) = create_once(&*shared.bucket, &tombstone, bytes).await? {
+        if let Ownership::Other(_) = create_once(&*shared.bucket, &tombstone, bytes).await? {
             shared.metrics.wal.divergence_alarms_total.inc();
             return Err(Error::corrupted(format!(
-                "object `{tombstone}` differs from the state it stands for"
+                "object `{tombstone}` does not match the state replayed from the log"
             ))
             .with_detail("object", tombstone));
         }
@@ -175,37 +180,37 @@ impl Engine {
         // Nodes with a fresh proof skip the anchor check, so the slots must stay occupied.
         if shared.bucket.kind() == StoreKind::Http && !is_old(shared, &tombstone, now).await? {
             return Ok(match deleted {
-                0 => Left::Held,
-                _ => Left::Deleted(deleted),
+                0 => ReapOutcome::Held,
+                _ => ReapOutcome::Deleted(deleted),
             });
         }
         deleted += shared.delete_blocks_below(id, u64::MAX).await?;
         let metrics = &shared.metrics.gc;
         metrics.deleted_objects_total.inc_by(deleted);
         Ok(match deleted {
-            0 => Left::Nothing,
+            0 => ReapOutcome::Nothing,
             _ => {
                 tracing::info!(namespace = %name, namespace_id = %id, objects = deleted, "dropped namespace was removed");
-                Left::Deleted(deleted)
+                ReapOutcome::Deleted(deleted)
             }
         })
     }
 
     /// Counts the objects that reaping a namespace would delete.
-    async fn remains(&self, id: NamespaceId) -> Result<Left> {
+    async fn remains(&self, id: NamespaceId) -> Result<ReapOutcome> {
         let bucket = &*self.shared.bucket;
         let Some(name) = born_as(&self.shared, id).await? else {
-            return Ok(Left::Nothing);
+            return Ok(ReapOutcome::Nothing);
         };
-        if matches!(name::resolve(bucket, &name).await?, Meaning::Live { id: live, .. } if live == id)
+        if matches!(name::resolve(bucket, &name).await?, NameBinding::Live { id: live, .. } if live == id)
         {
-            return Ok(Left::Nothing);
+            return Ok(ReapOutcome::Nothing);
         }
         let listed = bucket.list(&path::all_of(id), None, None).await?;
         Ok(match listed.len() as u64 {
             // The birth record and the final manifest.
-            0..=2 => Left::Nothing,
-            n_objects => Left::Deleted(n_objects - 1),
+            0..=2 => ReapOutcome::Nothing,
+            n_objects => ReapOutcome::Deleted(n_objects - 1),
         })
     }
 
@@ -216,36 +221,36 @@ impl Engine {
         namespace: &Arc<Namespace>,
         state: &State,
         since: Timestamp,
-    ) -> Result<Option<Left>> {
-        if state.life == Life::Live && state.restored.is_some() {
-            return Ok(Some(Left::Alive(Arc::clone(namespace))));
+    ) -> Result<Option<ReapOutcome>> {
+        if state.life == Lifecycle::Live && state.restored.is_some() {
+            return Ok(Some(ReapOutcome::Alive(Arc::clone(namespace))));
         }
         if is_purge(since) && since != purged(state) {
             // The marker predates an undelete.
-            return Ok(Some(Left::Nothing));
+            return Ok(Some(ReapOutcome::Nothing));
         }
         if !state.pins.is_empty() {
-            return Ok(Some(Left::Held));
+            return Ok(Some(ReapOutcome::Held));
         }
         let meaning = name::resolve(&*self.shared.bucket, name).await?;
-        let is_named = matches!(meaning, Meaning::Live { id, .. } if id == namespace.id());
+        let is_named = matches!(meaning, NameBinding::Live { id, .. } if id == namespace.id());
         Ok(match (state.life, is_named) {
-            (Life::Live, true) => Some(Left::Alive(Arc::clone(namespace))),
+            (Lifecycle::Live, true) => Some(ReapOutcome::Alive(Arc::clone(namespace))),
             // No name will ever resolve to it, so drop it.
-            (Life::Live, false) => {
+            (Lifecycle::Live, false) => {
                 namespace.drop_unnamed(state).await?;
-                Some(Left::Held)
+                Some(ReapOutcome::Held)
             }
             // A delete or undelete stopped halfway. Opening the name completes it.
             (_, true) => {
                 self.registry.peek(name).await?;
-                Some(Left::Held)
+                Some(ReapOutcome::Held)
             }
             (_, false) if is_purge(since) => None,
             // The marker may predate the undelete.
             (_, false) if state.restored.is_some() => {
                 let now = self.shared.store_time_or_own().await?;
-                (!self.is_over(namespace.id(), now).await?).then_some(Left::Held)
+                (!self.is_over(namespace.id(), now).await?).then_some(ReapOutcome::Held)
             }
             (_, false) => None,
         })
@@ -267,8 +272,8 @@ impl Engine {
         self.shared.bucket.delete(mark).await?;
         // A later delete may have written the same marker, since the clock has one-second resolution.
         match namespace.refresh().await?.state.life {
-            Life::Live => Ok(()),
-            Life::Dropped | Life::Reaped => {
+            Lifecycle::Live => Ok(()),
+            Lifecycle::Dropped | Lifecycle::Reaped => {
                 self.shared.mark_dropped(namespace.id(), Some(since)).await
             }
         }
@@ -281,12 +286,12 @@ pub(super) async fn marks(shared: &Shared) -> Result<Vec<(Timestamp, NamespaceId
     let mut after: Option<String> = None;
     loop {
         let bucket = &shared.bucket;
-        let listed = bucket.list(path::DROPPED, after.as_deref(), Some(MARKS_A_REQUEST));
+        let listed = bucket.list(path::DROPPED, after.as_deref(), Some(MARKS_PER_REQUEST));
         let listed = listed.await?;
         let parsed = listed.iter().map(|object| path::parse_dropped(&object.key));
         marks.extend(parsed.filter_map(Result::ok));
         match listed.last() {
-            Some(last) if listed.len() == MARKS_A_REQUEST => after = Some(last.key.clone()),
+            Some(last) if listed.len() == MARKS_PER_REQUEST => after = Some(last.key.clone()),
             _ => return Ok(marks),
         }
     }
@@ -296,7 +301,7 @@ pub(super) async fn marks(shared: &Shared) -> Result<Vec<(Timestamp, NamespaceId
 pub(super) async fn born_as(shared: &Shared, id: NamespaceId) -> Result<Option<NamespaceName>> {
     let key = path::genesis(id);
     let decode = |bytes: Bytes| record::decode::<Genesis>(&key, &bytes);
-    let read = read_proved(&key, || shared.bucket.get(&key), decode);
+    let read = read_verified(&key, || shared.bucket.get(&key), decode);
     match read.await?.found() {
         Some(Genesis::Created { name }) => NamespaceName::parse(&name).map(Some),
         None => Ok(None),

@@ -12,19 +12,19 @@ use super::Shared;
 use super::ahead::while_proving;
 use super::handle::{Log, Namespace, View};
 use super::lifecycle::purged;
-use super::name::{self, Meaning};
-use super::open::{self, Below, Recalled};
-use super::read::Early;
+use super::name::{self, NameBinding};
+use super::open::{self, TailAnchor, TailLoad};
+use super::read::SpeculativeResult;
 use crate::error::{Error, Result};
 use crate::format::record::{self, Genesis, Hint, NameRecord};
 use crate::format::{Effects, path, wal as codec};
 use crate::lsm::naming::{self, Step};
 use crate::lsm::{Entry, Rotation, State, Tail};
-use crate::query::request::Questions;
-use crate::store::{Resolved, StoreKind, create_once};
+use crate::query::request::QueryRequest;
+use crate::store::{Ownership, StoreKind, create_once};
 use crate::telemetry::Span;
 use crate::types::{NamespaceId, NamespaceName};
-use crate::wal::{Appended, Proof, Wal};
+use crate::wal::{AppendStatus, Proof, Wal};
 
 /// Approximate size of the records that create a namespace.
 const RECORD_BYTES: usize = 4 << 10;
@@ -77,15 +77,15 @@ impl Registry {
     pub(crate) async fn find_for(
         &self,
         name: &NamespaceName,
-        asked: Option<&Questions>,
-    ) -> Result<Option<Found>> {
+        asked: Option<&QueryRequest>,
+    ) -> Result<Option<NamespaceLookup>> {
         if let Some(open) = self.get(name) {
             open.touch();
-            return Ok(Some(Found::open(open)));
+            return Ok(Some(NamespaceLookup::open(open)));
         }
         let _one_at_a_time = self.lock_of(name).lock_owned().await;
         if let Some(open) = self.get(name) {
-            return Ok(Some(Found::open(open)));
+            return Ok(Some(NamespaceLookup::open(open)));
         }
         Ok(
             match Span::child("open")
@@ -124,7 +124,7 @@ impl Registry {
             }
         }
         Err(Error::unavailable(format!(
-            "namespace `{name}` was created and dropped {TRIES_MAX} times meanwhile"
+            "namespace `{name}` was created and dropped {TRIES_MAX} times during this request"
         )))
     }
 
@@ -234,8 +234,8 @@ impl Registry {
     async fn resolve_live(
         &self,
         name: &NamespaceName,
-        asked: Option<&Questions>,
-    ) -> Result<std::result::Result<Found, u64>> {
+        asked: Option<&QueryRequest>,
+    ) -> Result<std::result::Result<NamespaceLookup, u64>> {
         let found = self.resolve(name, asked).await;
         self.shared.unreadable.note(name, &found);
         found
@@ -244,8 +244,8 @@ impl Registry {
     async fn resolve(
         &self,
         name: &NamespaceName,
-        asked: Option<&Questions>,
-    ) -> Result<std::result::Result<Found, u64>> {
+        asked: Option<&QueryRequest>,
+    ) -> Result<std::result::Result<NamespaceLookup, u64>> {
         let (shared, bucket) = (&self.shared, &*self.shared.bucket);
         for _ in 0..TRIES_MAX {
             let (newest, hint) = name::look(bucket, name).await?;
@@ -255,8 +255,8 @@ impl Registry {
                 self.recall((name, newest), hint, asked.is_some())
             );
             let (id, record, restores) = match meaning? {
-                Meaning::Nothing { next } => return Ok(Err(next)),
-                Meaning::Live {
+                NameBinding::Nothing { next } => return Ok(Err(next)),
+                NameBinding::Live {
                     id,
                     record,
                     restores,
@@ -271,7 +271,7 @@ impl Registry {
                 None => {
                     let opened = self.open_incarnation(name, id, record).await?;
                     let view = opened.view();
-                    Found::opened(opened, view, None)
+                    NamespaceLookup::opened(opened, view, None)
                 }
             };
             let state = Arc::clone(&found.namespace.view().state);
@@ -286,7 +286,7 @@ impl Registry {
             }
         }
         Err(Error::unavailable(format!(
-            "namespace `{name}` was created and dropped {TRIES_MAX} times meanwhile"
+            "namespace `{name}` was created and dropped {TRIES_MAX} times during this request"
         )))
     }
 
@@ -296,7 +296,7 @@ impl Registry {
         (name, record): (&NamespaceName, u64),
         hint: Option<Hint>,
         for_query: bool,
-    ) -> Option<(Arc<Namespace>, Below)> {
+    ) -> Option<(Arc<Namespace>, TailAnchor)> {
         let Hint { namespace, state } = hint?;
         let (shared, wal) = (Arc::clone(&self.shared), self.shared.wal(namespace));
         let ahead = async {
@@ -307,11 +307,11 @@ impl Registry {
         let (recalled, ()) = futures::join!(open::recall(&wal, state.clone()), ahead);
         match recalled {
             // A time of 0 marks the view as never proven.
-            Ok(Recalled::Is(log, below)) => {
+            Ok(TailLoad::Is(log, below)) => {
                 let named = (name.clone(), record);
                 Some((Namespace::new(shared, named, wal, *log, 0), below))
             }
-            Ok(Recalled::Lacks(_)) | Err(_) => None,
+            Ok(TailLoad::Lacks(_)) | Err(_) => None,
         }
     }
 
@@ -330,11 +330,11 @@ impl Registry {
         let log = begin_log(&self.shared, &wal).await?;
         let created = NameRecord::Created { namespace: id };
         match name::put_record(bucket, name, record, created).await? {
-            Resolved::Ours => {
+            Ownership::Ours => {
                 let (shared, named) = (Arc::clone(&self.shared), (name.clone(), record));
                 Ok(Some(Namespace::new(shared, named, wal, log, began_ms)))
             }
-            Resolved::Other(_) => {
+            Ownership::Other(_) => {
                 // No name will ever resolve to it. If this fails, an object or two leak.
                 let since = purged(&log.state);
                 self.shared.mark_dropped(id, Some(since)).await?;
@@ -345,15 +345,15 @@ impl Registry {
 }
 
 /// An open namespace, and the result already computed for the caller, if any.
-pub(crate) struct Found {
+pub(crate) struct NamespaceLookup {
     pub(crate) namespace: Arc<Namespace>,
     /// The newest view, if this call opened the namespace.
     pub(crate) newest: Option<Arc<View>>,
     /// The speculative query result for that view.
-    pub(crate) early: Option<Early>,
+    pub(crate) early: Option<SpeculativeResult>,
 }
 
-impl Found {
+impl NamespaceLookup {
     fn open(namespace: Arc<Namespace>) -> Self {
         Self {
             namespace,
@@ -362,7 +362,11 @@ impl Found {
         }
     }
 
-    fn opened(namespace: Arc<Namespace>, newest: Arc<View>, early: Option<Early>) -> Self {
+    fn opened(
+        namespace: Arc<Namespace>,
+        newest: Arc<View>,
+        early: Option<SpeculativeResult>,
+    ) -> Self {
         Self {
             namespace,
             newest: Some(newest),
@@ -374,9 +378,9 @@ impl Found {
 /// Catches up a namespace opened from a hint while querying it speculatively. `None` if the hint does not match the log.
 async fn prove(
     namespace: Arc<Namespace>,
-    below: &Below,
-    asked: Option<&Questions>,
-) -> Result<Option<Found>> {
+    below: &TailAnchor,
+    asked: Option<&QueryRequest>,
+) -> Result<Option<NamespaceLookup>> {
     let guess = namespace.view();
     let newest = async { futures::try_join!(namespace.refresh(), below.hold(&namespace.wal)) };
     let is_guess = |(view, holds): &(Arc<View>, bool)| *holds && view.seq == guess.seq;
@@ -387,7 +391,7 @@ async fn prove(
         }
         None => (newest.await?, None),
     };
-    Ok(holds.then(|| Found::opened(Arc::clone(&namespace), view, early.flatten())))
+    Ok(holds.then(|| NamespaceLookup::opened(Arc::clone(&namespace), view, early.flatten())))
 }
 
 /// Writes the first slot of a new incarnation.
@@ -402,7 +406,7 @@ async fn begin_log(shared: &Shared, wal: &Wal) -> Result<Log> {
     };
     let mut body = codec::Body::encode(&entry, &Effects::default())?;
     match wal.append(&state, &mut body, &mut proof).await? {
-        Appended::Committed(header) => {
+        AppendStatus::Committed(header) => {
             state.apply(&header, &entry)?;
             Ok(Log {
                 state: Arc::new(state),
@@ -410,7 +414,7 @@ async fn begin_log(shared: &Shared, wal: &Wal) -> Result<Log> {
                 proof,
             })
         }
-        Appended::Lost | Appended::Reopen => Err(Error::internal(format!(
+        AppendStatus::Lost | AppendStatus::Reopen => Err(Error::internal(format!(
             "the log of new namespace {} has another writer",
             wal.id()
         ))),

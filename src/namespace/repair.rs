@@ -9,8 +9,8 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::handle::Namespace;
-use super::index_build::{Built, Wanting};
-use super::read::{Gone, is_missing};
+use super::index_build::{BuildOutcome, BuildTarget};
+use super::read::{MissingObject, is_missing};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::segment::{self as codec, Footer};
 use crate::lsm::{Segment, SegmentId, State};
@@ -22,14 +22,14 @@ const WHOLE_MS: u64 = 60 * 1_000;
 /// Read attempts before a file is declared corrupt, since corruption may happen in transit.
 const READS_MAX: u32 = 2;
 /// Attempts of a manual repair while another node holds the claim.
-const ASKED_LOOKS_MAX: u32 = 3;
+const REBUILD_TRIES_MAX: u32 = 3;
 
 /// Index files of live segments that failed a read.
 #[derive(Debug, Default)]
-pub(crate) struct Suspects(Mutex<Known>);
+pub(crate) struct Suspects(Mutex<SuspectFiles>);
 
 #[derive(Debug, Default)]
-struct Known {
+struct SuspectFiles {
     /// The suspect index file of each segment.
     open: BTreeMap<SegmentId, String>,
     /// Files verified as intact, with the expiry of that result in monotonic milliseconds.
@@ -86,7 +86,7 @@ impl Suspects {
 
 /// The outcome of a request to rebuild an index file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Rebuilt {
+pub(super) enum RebuildOutcome {
     /// The file was replaced.
     Done,
     /// The file is intact, or the newest state does not reference it.
@@ -135,14 +135,14 @@ impl Namespace {
             reads += 1;
             let Some(bytes) = found else {
                 return Ok(match self.gone(missing(&file.path)).await? {
-                    Gone::Lost(damage) => Some(damage),
-                    Gone::Replaced(_) => None,
+                    MissingObject::Lost(damage) => Some(damage),
+                    MissingObject::Replaced(_) => None,
                 });
             };
             let segment = Arc::clone(segment);
             let prove = move || {
                 let file = &segment.index;
-                codec::prove_whole(file, &bytes)?;
+                codec::verify_object(file, &bytes)?;
                 let start = usize::try_from(segment.footer.offset).unwrap_or(usize::MAX);
                 let footer = bytes.get(start..).unwrap_or_default();
                 Footer::open(&file.path, &segment.footer, footer).map(drop)
@@ -150,7 +150,7 @@ impl Namespace {
             match self.shared.compute.run_background(prove).await? {
                 Ok(()) => return Ok(None),
                 Err(error) if reads < READS_MAX => {
-                    tracing::debug!(namespace = %self.name, error = %error.chain(), "index is read once more");
+                    tracing::debug!(namespace = %self.name, error = %error.chain(), "verification failed, rereading index");
                 }
                 Err(error) if error.kind() == ErrorKind::Corrupted => return Ok(Some(error)),
                 Err(error) => return Err(error),
@@ -167,36 +167,36 @@ impl Namespace {
             namespace = %self.name,
             segment = %damaged.id,
             object_key = %damaged.index.path,
-            "index could not be read, it was built again from the documents"
+            "rebuilt unreadable index from the documents"
         );
     }
 
     /// Rebuilds an index file if it is corrupt, and waits for completion.
     ///
     /// Errors: `Corrupted` if the documents are corrupt too; `Unavailable`, also if another node holds the claim.
-    pub(super) async fn rebuild_index(self: &Arc<Self>, index: &str) -> Result<Rebuilt> {
+    pub(super) async fn rebuild_index(self: &Arc<Self>, index: &str) -> Result<RebuildOutcome> {
         let turn = self.shared.index_builds.acquire().await;
         let _turn = turn.map_err(|_| Error::unavailable("the server is shutting down"))?;
-        for looks in 0..ASKED_LOOKS_MAX {
+        for looks in 0..REBUILD_TRIES_MAX {
             if looks > 0 {
                 sleep_ms(self.again_ms()).await;
             }
             let view = self.current_view().await?;
             let mut segments = view.state.segments.iter();
             let Some(segment) = segments.find(|segment| segment.index.path == index) else {
-                return Ok(Rebuilt::Nothing);
+                return Ok(RebuildOutcome::Nothing);
             };
-            let wanting = Wanting {
+            let target = BuildTarget {
                 segment: Arc::clone(segment),
                 is_suspect: true,
             };
-            match self.build_index(&wanting).await? {
-                Built::Done(state) => {
+            match self.build_index(&target).await? {
+                BuildOutcome::Done(state) => {
                     self.put_manifest(&state).await;
-                    return Ok(Rebuilt::Done);
+                    return Ok(RebuildOutcome::Done);
                 }
-                Built::Nothing => return Ok(Rebuilt::Nothing),
-                Built::Busy => {}
+                BuildOutcome::Nothing => return Ok(RebuildOutcome::Nothing),
+                BuildOutcome::Busy => {}
             }
         }
         Err(Error::unavailable(format!(

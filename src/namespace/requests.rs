@@ -5,10 +5,10 @@ use std::sync::Arc;
 use super::handle::not_found;
 use super::read::Answer;
 use super::write::Request;
-use super::{Engine, IdempotencyKey, TRIES_MAX, bind, creates, restless};
+use super::{Engine, IdempotencyKey, TRIES_MAX, bind, creates, name_contended};
 use crate::error::Result;
-use crate::query::reply::{Answers, Reply};
-use crate::query::request::{Query, Questions};
+use crate::query::reply::{QueryResponse, Reply};
+use crate::query::request::{Query, QueryRequest};
 use crate::store::count::RequestCounter;
 use crate::telemetry::Span;
 use crate::types::document::{WriteBatch, WriteOutcome};
@@ -71,17 +71,17 @@ impl Engine {
                 outcome => return outcome.inspect_err(|error| namespace.consider_repair(error)),
             }
         }
-        Err(restless(name))
+        Err(name_contended(name))
     }
 
     /// Runs a query. Errors: `NotFound`, `InvalidRequest`, `Unavailable`, `Corrupted`. Cancel safe.
     pub async fn query(&self, name: &NamespaceName, query: Query) -> Result<Reply> {
-        let answers = self.ask(name, &Questions::from(query)).await?;
+        let answers = self.ask(name, &QueryRequest::from(query)).await?;
         Ok(Reply::from(answers))
     }
 
     /// Runs all subqueries of a request against one state. Errors and cancel safety: as `query`.
-    pub async fn ask(&self, name: &NamespaceName, asked: &Questions) -> Result<Answers> {
+    pub async fn ask(&self, name: &NamespaceName, asked: &QueryRequest) -> Result<QueryResponse> {
         let began_us = self.shared.clock.monotonic_us();
         let answers = self.admit_and_ask(name, asked).await;
         let seconds = self.shared.clock.seconds_since(began_us);
@@ -95,7 +95,11 @@ impl Engine {
         answers
     }
 
-    async fn admit_and_ask(&self, name: &NamespaceName, asked: &Questions) -> Result<Answers> {
+    async fn admit_and_ask(
+        &self,
+        name: &NamespaceName,
+        asked: &QueryRequest,
+    ) -> Result<QueryResponse> {
         let _turn = Span::child("admission")
             .scope(self.shared.admission.turn(name))
             .await?;
@@ -112,7 +116,11 @@ impl Engine {
         Ok(answers)
     }
 
-    async fn ask_in_turn(&self, name: &NamespaceName, asked: &Questions) -> Result<Answers> {
+    async fn ask_in_turn(
+        &self,
+        name: &NamespaceName,
+        asked: &QueryRequest,
+    ) -> Result<QueryResponse> {
         for _ in 0..TRIES_MAX {
             let found = self.registry.find_for(name, Some(asked)).await;
             let found = self.shared.noted(found)?.ok_or_else(|| not_found(name))?;
@@ -127,6 +135,6 @@ impl Engine {
                 Answer::Dropped => self.registry.forget(&namespace),
             }
         }
-        Err(restless(name))
+        Err(name_contended(name))
     }
 }

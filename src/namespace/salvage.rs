@@ -9,13 +9,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::handle::{Namespace, not_found};
-use super::name::{self, Meaning};
+use super::name::{self, NameBinding};
 use super::{Engine, open};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::wal::{self as codec, Body};
 use crate::format::{Effects, path};
 use crate::lsm::{Entry, Rotation, SlotHeader, State};
-use crate::manifest::{self, Wanted};
+use crate::manifest::{self, LoadOptions};
 use crate::store::create_once;
 use crate::types::{NamespaceId, NamespaceName, NamespaceSchema, Nonce, SlotName, WalSeq};
 
@@ -31,7 +31,7 @@ impl Engine {
     /// atomically.
     pub async fn accept_loss(&self, name: &NamespaceName) -> Result<Vec<String>> {
         let bucket = &*self.shared.bucket;
-        let Meaning::Live { id, record, .. } = name::resolve(bucket, name).await? else {
+        let NameBinding::Live { id, record, .. } = name::resolve(bucket, name).await? else {
             return Err(not_found(name));
         };
         let mut lost = Vec::new();
@@ -52,7 +52,7 @@ impl Engine {
                 return Err(error);
             }
             self.replace_slot(id, slot).await?;
-            tracing::warn!(namespace = %name, object_key = %key, "damaged slot was given up with its documents");
+            tracing::warn!(namespace = %name, object_key = %key, "discarded damaged slot and its documents");
             lost.push(key);
             // An open handle still reflects the old log.
             if let Some(open) = self.registry.get(name) {
@@ -81,7 +81,7 @@ impl Engine {
         let bucket = &*self.shared.bucket;
         let key = path::slot(id, slot);
         let damaged = bucket.get(&key).await?.into_bytes();
-        let found = manifest::load_newest(bucket, id, Wanted::ANY).await?;
+        let found = manifest::load_newest(bucket, id, LoadOptions::ANY).await?;
         let newest = found.states.map(|(state, _)| state);
         let first_needed = newest.as_ref().and_then(|newest| newest.blocks.first());
         if damaged.is_none() && first_needed.is_some_and(|block| slot.block < block.number) {
@@ -225,10 +225,8 @@ impl Engine {
 
 fn missing(id: NamespaceId, slot: SlotName) -> Error {
     let key = path::slot(id, slot);
-    Error::corrupted(format!(
-        "object `{key}` is missing, and later ones are there"
-    ))
-    .with_detail("object", key)
+    Error::corrupted(format!("object `{key}` is missing, but later slots exist"))
+        .with_detail("object", key)
 }
 
 /// The slot that `error` reports as corrupt or missing.

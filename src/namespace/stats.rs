@@ -4,7 +4,7 @@ use super::describe::{SegmentStats, Stats};
 use super::handle::View;
 use super::options::Compaction;
 use super::read::Answer;
-use super::{Engine, TRIES_MAX, counted, restless};
+use super::{Engine, TRIES_MAX, counted, name_contended};
 use crate::error::Result;
 use crate::lsm::entry::ClaimKind;
 use crate::lsm::{Policy, State, pick};
@@ -30,7 +30,7 @@ impl Engine {
                 Answer::Dropped => self.registry.forget(&namespace),
             }
         }
-        Err(restless(name))
+        Err(name_contended(name))
     }
 
     /// Estimates the bytes of a state's segments in the memory cache.

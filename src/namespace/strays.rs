@@ -8,12 +8,12 @@ use std::sync::Arc;
 
 use super::Engine;
 use super::lifecycle::purged;
-use super::name::{self, Meaning};
+use super::name::{self, NameBinding};
 use super::reap::{born_as, marks};
 use crate::error::Result;
 use crate::format::path::{self, KeyKind};
-use crate::lsm::state::Life;
-use crate::store::Listed;
+use crate::lsm::state::Lifecycle;
+use crate::store::ListEntry;
 use crate::types::NamespaceId;
 
 /// Time after which an unfinished create is presumed to have crashed, in milliseconds. If it resumes, it finds its log dropped.
@@ -45,7 +45,7 @@ impl Engine {
     }
 
     /// Whether a namespace is a stray, judging by its first objects. If so, marks it.
-    async fn is_stray(&self, id: NamespaceId, first: &[Listed], dry_run: bool) -> Result<bool> {
+    async fn is_stray(&self, id: NamespaceId, first: &[ListEntry], dry_run: bool) -> Result<bool> {
         let mut kinds = first.iter().map(|object| path::kind_of(&object.key));
         let is_end = kinds.all(|kind| matches!(kind, KeyKind::Genesis | KeyKind::Manifest));
         let (true, Some(birth)) = (!is_end || first.len() > 2, first.first()) else {
@@ -55,18 +55,18 @@ impl Engine {
             return Ok(false);
         };
         let meaning = name::resolve(&*self.shared.bucket, &name).await?;
-        if matches!(meaning, Meaning::Live { id: live, .. } if live == id) {
+        if matches!(meaning, NameBinding::Live { id: live, .. } if live == id) {
             return Ok(false);
         }
         let now = self.shared.store_time_or_own().await?;
         let namespace = self.registry.open_incarnation(&name, id, 0).await?;
         let state = Arc::clone(&namespace.view().state);
         let since = match state.life {
-            Life::Live if now.0.saturating_sub(birth.last_modified.0) < CREATION_MS_MAX => {
+            Lifecycle::Live if now.0.saturating_sub(birth.last_modified.0) < CREATION_MS_MAX => {
                 return Ok(false);
             }
-            Life::Live | Life::Dropped => now,
-            Life::Reaped => purged(&state),
+            Lifecycle::Live | Lifecycle::Dropped => now,
+            Lifecycle::Reaped => purged(&state),
         };
         if !dry_run {
             self.shared.mark_dropped(id, Some(since)).await?;

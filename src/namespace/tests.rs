@@ -12,8 +12,8 @@ use crate::format::path;
 use crate::query::request::{Consistency, Include, Paging, Query, RankBy};
 use crate::runtime::{ComputePool, ManualClock, SeededEntropy};
 use crate::store::Bucket;
-use crate::store::count::{Counting, StoreCounts};
-use crate::store::fault::{CreateFault, FaultRates, Faulty};
+use crate::store::count::{CountingLayer, StoreCounts};
+use crate::store::fault::{CreateFault, FaultLayer, FaultRates};
 use crate::store::object::ObjectBucket;
 use crate::telemetry::Metrics;
 use crate::types::document::{Document, RawValue, WriteBatch};
@@ -203,7 +203,7 @@ async fn log_of_many_blocks_opens_equal_on_a_cold_engine() {
 
 #[tokio::test]
 async fn concurrent_writes_share_commits_and_all_apply() {
-    let bucket = Arc::new(Counting::new(memory()));
+    let bucket = Arc::new(CountingLayer::new(memory()));
     let engine = engine_on(bucket.clone(), 1);
     engine
         .write(&name(), upsert([(0, 0)]), None)
@@ -266,7 +266,7 @@ async fn write_with_a_fault_at_each_create_tells_the_truth() {
         for fault in [Refuse, Lose, LoseAnswer, Late, Duplicate, FalseExists] {
             let inner = memory();
             let faulty: Arc<dyn Bucket> =
-                Arc::new(Faulty::scripted(Arc::clone(&inner), [(nth, fault)]));
+                Arc::new(FaultLayer::scripted(Arc::clone(&inner), [(nth, fault)]));
             let engine = engine_on(faulty, 1);
             let mut expected = Vec::new();
             let mut possible = Vec::new();
@@ -303,8 +303,11 @@ async fn write_with_a_fault_at_each_create_tells_the_truth() {
 async fn random_store_faults_lose_and_double_nothing() {
     for seed in 0..20 {
         let inner = memory();
-        let faulty: Arc<dyn Bucket> =
-            Arc::new(Faulty::new(Arc::clone(&inner), FaultRates::network(), seed));
+        let faulty: Arc<dyn Bucket> = Arc::new(FaultLayer::new(
+            Arc::clone(&inner),
+            FaultRates::network(),
+            seed,
+        ));
         let engines = [
             engine_on(Arc::clone(&faulty), 2 * seed + 1),
             engine_on(faulty, 2 * seed + 2),
@@ -383,7 +386,7 @@ async fn delete_and_recreate_is_seen_by_an_engine_that_holds_the_old_incarnation
 
 #[tokio::test]
 async fn store_requests_of_each_operation_keep_to_their_budget() {
-    let bucket = Arc::new(Counting::new(memory()));
+    let bucket = Arc::new(CountingLayer::new(memory()));
     let engine = engine_on(bucket.clone(), 1);
     engine
         .write(&name(), upsert([(1, 1)]), None)

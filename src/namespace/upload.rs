@@ -6,14 +6,14 @@ use bytes::Bytes;
 use futures::future;
 use roaring::RoaringBitmap;
 
-use super::deaths::Changed;
+use super::deletes::SegmentDeletes;
 use super::handle::{Namespace, View};
 use crate::error::{Error, Result};
 use crate::format::segment::{self as codec, SealedSegment};
 use crate::format::{deletions, path};
-use crate::lsm::{BitmapPlace, DeletionUpdate, Deletions, Segment, SegmentId};
+use crate::lsm::{BitmapLocation, DeletionUpdate, Deletions, Segment, SegmentId};
 use crate::runtime::{FailPoint, failpoint};
-use crate::store::{Resolved, create_once};
+use crate::store::{Ownership, create_once};
 use crate::types::{ObjectRef, WalSeq};
 
 impl Namespace {
@@ -27,7 +27,7 @@ impl Namespace {
             let n_rows: usize = rows.iter().map(|batch| batch.num_rows()).sum();
             match n_rows {
                 0 => Ok(None),
-                _ => codec::seal_beside(&rows, &schema, &shared).map(Some),
+                _ => codec::seal_with_clusters(&rows, &schema, &shared).map(Some),
             }
         };
         self.shared.compute.run_background(work).await?
@@ -83,7 +83,7 @@ impl Namespace {
         &self,
         claim: WalSeq,
         attempt: u32,
-        changed: Changed,
+        changed: SegmentDeletes,
     ) -> Result<DeletionUpdate> {
         let bitmap = self.place_bitmap(claim, attempt, &changed.rows).await?;
         Ok(DeletionUpdate {
@@ -100,25 +100,25 @@ impl Namespace {
         claim: WalSeq,
         attempt: u32,
         rows: &RoaringBitmap,
-    ) -> Result<BitmapPlace> {
+    ) -> Result<BitmapLocation> {
         let bitmap = deletions::encode(rows);
         if bitmap.len() <= deletions::INLINE_BYTES_MAX {
-            return Ok(BitmapPlace::Inline(deletions::to_text(&bitmap)));
+            return Ok(BitmapLocation::Inline(deletions::to_text(&bitmap)));
         }
         let key = path::deletions(self.id(), claim, attempt);
         let object = Bytes::from(deletions::seal(&bitmap));
         let reference: ObjectRef = codec::object_ref(key.clone(), &object);
         self.put_new(&key, object).await?;
-        Ok(BitmapPlace::Stored(reference))
+        Ok(BitmapLocation::Stored(reference))
     }
 
     /// Uploads an object that only this claim may write.
     pub(super) async fn put_new(&self, key: &str, bytes: Bytes) -> Result<()> {
         let uploaded = create_once(&*self.shared.bucket, key, bytes).await?;
         match uploaded {
-            Resolved::Ours => Ok(()),
-            Resolved::Other(_) => Err(Error::corrupted(format!(
-                "object `{key}` exists already: expected that only its claim writes it"
+            Ownership::Ours => Ok(()),
+            Ownership::Other(_) => Err(Error::corrupted(format!(
+                "object `{key}` already exists: expected its claim to be the only writer"
             ))),
         }
     }

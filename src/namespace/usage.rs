@@ -6,7 +6,7 @@ use super::Engine;
 use super::handle::Namespace;
 use crate::format::wal::HEADER_BYTES;
 use crate::lsm::Segment;
-use crate::lsm::state::Life;
+use crate::lsm::state::Lifecycle;
 use crate::telemetry::metrics::usage::{Requests, Tally, Usage};
 use crate::types::NamespaceName;
 
@@ -74,7 +74,7 @@ impl Namespace {
                 .sum::<u64>()
         };
         let rows = view.tail.live_rows + sum(Segment::live_rows);
-        (state.life == Life::Live).then(|| Usage {
+        (state.life == Lifecycle::Live).then(|| Usage {
             name: self.name.clone(),
             rows,
             vectors: rows * view.schema.vectors().len() as u64,

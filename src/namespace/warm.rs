@@ -20,7 +20,7 @@ const AT_ONCE: usize = 2;
 
 /// The progress of a cache warm-up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Warmth {
+pub struct WarmProgress {
     /// Bytes to load: all files, capped by the cache's capacity.
     pub bytes_total: u64,
     /// Bytes loaded so far.
@@ -60,13 +60,13 @@ impl Default for Passes {
 }
 
 impl Pass {
-    fn warmth(&self, now_ms: u64) -> Warmth {
+    fn warmth(&self, now_ms: u64) -> WarmProgress {
         let ready = self.bytes_ready.load(Ordering::Relaxed);
         let done = self.done.load(Ordering::Acquire);
         let spent_ms = now_ms.saturating_sub(self.at_ms.load(Ordering::Relaxed));
         let left = u128::from(self.bytes_total.saturating_sub(ready));
         let remaining = (left * u128::from(spent_ms)).checked_div(u128::from(ready));
-        Warmth {
+        WarmProgress {
             bytes_total: self.bytes_total,
             bytes_ready: ready,
             done,
@@ -127,7 +127,7 @@ impl Engine {
     /// state is in memory. Call it again to poll.
     ///
     /// Errors: `NotFound`, `Unavailable`. Cancel safe: a started pass continues.
-    pub async fn warm(&self, name: &NamespaceName) -> Result<Warmth> {
+    pub async fn warm(&self, name: &NamespaceName) -> Result<WarmProgress> {
         // Check that the namespace exists, and open it.
         self.describe(name).await?;
         let namespace = self.find(name).await?;
@@ -141,9 +141,10 @@ impl Engine {
             self.shared.tasks.spawn(async move {
                 if let Err(error) = shared.bring(&view, &pass).await {
                     let error = error.chain();
-                    tracing::warn!(namespace = %name, error, "namespace could not be warmed up whole");
+                    tracing::warn!(namespace = %name, error, "cache warm-up failed");
                 }
-                pass.at_ms.store(shared.clock.monotonic_ms(), Ordering::Relaxed);
+                pass.at_ms
+                    .store(shared.clock.monotonic_ms(), Ordering::Relaxed);
                 pass.done.store(true, Ordering::Release);
             });
         }

@@ -14,7 +14,7 @@ const PROBE_EVERY_MS: u64 = 1_000;
 
 /// The store's write health.
 #[derive(Debug, Default)]
-pub(crate) struct Writable {
+pub(crate) struct WriteHealth {
     fault: Mutex<Option<Fault>>,
     /// Start of the last probe, in monotonic milliseconds. Locked while a probe runs.
     probed_at_ms: tokio::sync::Mutex<Option<u64>>,
@@ -29,7 +29,7 @@ struct Fault {
     number: u64,
 }
 
-impl Writable {
+impl WriteHealth {
     /// Records the outcome of a write of `bytes` bytes. Ignores errors unrelated to the store.
     pub(crate) fn note<T>(&self, outcome: &Result<T>, bytes: usize) {
         let mut fault = self.fault.lock();

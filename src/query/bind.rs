@@ -56,7 +56,7 @@ pub struct BoundQuery {
 
 impl BoundQuery {
     /// Whether per-row work is just a distance or a few keys, with no filter or score.
-    pub fn costs_little_a_row(&self) -> bool {
+    pub fn is_cheap_per_row(&self) -> bool {
         let scores = match &self.rank {
             BoundRank::Vector { .. } => false,
             BoundRank::Order(order) => matches!(order.by, OrderBy::Score(_)),
@@ -144,7 +144,7 @@ fn page_keys(query: &Query, rank: &BoundRank, schema: &NamespaceSchema) -> Resul
 
 fn no_pages(what: &str) -> Error {
     Error::invalid(format!(
-        "`cursor` needs an order by attributes or ids: not expected with {what}"
+        "`cursor` needs an order by attributes or ids: not supported with {what}"
     ))
 }
 
@@ -201,7 +201,7 @@ fn bind_per(per: &LimitPer, query: &Query, schema: &NamespaceSchema) -> Result<B
         };
         if !comes_back {
             return Err(Error::invalid(format!(
-                "`limit.per`: attribute `{name}` must be among those that come back"
+                "`limit.per`: attribute `{name}` must be among the returned attributes"
             )));
         }
     }
@@ -250,10 +250,10 @@ fn declaration(schema: &NamespaceSchema, name: &str, dims: usize) -> String {
     let form = format!("\"{name}\": {{\"type\": \"[{dims}]f32\", \"ann\": true}}");
     match schema.vectors().is_empty() {
         true => format!(
-            ": a write of \"schema\": {{{form}}} and a \"distance_metric\" alone makes vectors of its lists"
+            ": to convert its lists to vectors, send a write with only \"schema\": {{{form}}} and a \"distance_metric\""
         ),
         false => format!(
-            ": a namespace with vectors gets no others, declare {form} in the `schema` of a new one"
+            ": cannot add a vector attribute to a namespace that already has one; declare {form} in the `schema` of a new namespace"
         ),
     }
 }
@@ -288,7 +288,7 @@ fn bind_include(include: &Include, schema: &NamespaceSchema) -> Result<Vec<(Arc<
         Include::Nothing => Ok(Vec::new()),
         Include::Everything => Ok(all().collect()),
         Include::Except(names) if names.iter().any(|name| name == "id") => Err(Error::invalid(
-            "`exclude_attributes`: `id` always comes back",
+            "`exclude_attributes`: `id` is always returned",
         )),
         Include::Except(names) => Ok(all()
             .filter(|(name, _)| names.iter().all(|other| **other != **name))

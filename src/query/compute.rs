@@ -13,7 +13,7 @@ use super::score::{BoundScore, TextClause};
 use crate::error::{Error, Result};
 use crate::filter::Columns;
 use crate::rows;
-use crate::text::HighlightForm;
+use crate::text::HighlightOptions;
 use crate::types::schema::validate_attribute_name;
 use crate::types::{Analysis, AttrId, DistanceMetric, NamespaceSchema, limits};
 use crate::vector::PreparedQuery;
@@ -41,7 +41,7 @@ pub enum BoundCompute {
         /// The score columns of the text clauses that rank the fragments.
         clauses: Vec<AttrId>,
         /// Fragment selection and output options.
-        form: HighlightForm,
+        form: HighlightOptions,
     },
 }
 
@@ -66,7 +66,7 @@ pub(super) fn bind(
         validate_attribute_name(name)?;
         if schema.get(name).is_some() || !names.insert(name) {
             return Err(Error::invalid(format!(
-                "`compute_attributes`: `{name}` is the name of an attribute already"
+                "`compute_attributes`: `{name}` is already the name of an attribute"
             )));
         }
         let bound = match compute {
@@ -93,7 +93,7 @@ pub(super) fn bind(
 
 fn bind_highlight(
     query: &Query,
-    (name, form, rank_by): (&str, HighlightForm, Option<&ScoreExpr>),
+    (name, form, rank_by): (&str, HighlightOptions, Option<&ScoreExpr>),
     schema: &NamespaceSchema,
     texts: &mut Vec<Arc<TextClause>>,
 ) -> Result<BoundCompute> {

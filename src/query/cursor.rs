@@ -51,7 +51,7 @@ impl Cursor {
     /// Parses a cursor. Errors: `InvalidRequest` with code `cursor_invalid` unless it was issued for this `fingerprint`.
     pub fn parse(text: &str, fingerprint: u64) -> Result<Self> {
         read(text, fingerprint).ok_or_else(|| {
-            invalid("expected the `next_cursor` of an answer to the same `rank_by`, `filters`, `aggregate_by` and `group_by`")
+            invalid("expected the `next_cursor` of a query with the same `rank_by`, `filters`, `aggregate_by` and `group_by`")
         })
     }
 }

@@ -28,7 +28,10 @@ impl PageKey {
             Target::Attribute(attr) => match schema.by_id(attr).map(|attribute| attribute.kind) {
                 Some(AttributeType::Scalar(kind)) => kind,
                 other => {
-                    let message = format!("a page follows attribute {}, found {other:?}", attr.0);
+                    let message = format!(
+                        "pagination attribute {}: expected a scalar, found {other:?}",
+                        attr.0
+                    );
                     return Err(Error::internal(message));
                 }
             },
@@ -52,7 +55,8 @@ pub(super) fn narrow(
     let Paging::After(place) = paging else {
         return Ok(filter);
     };
-    let values = decode(keys, place).ok_or_else(|| invalid("expected a place of this order"))?;
+    let values =
+        decode(keys, place).ok_or_else(|| invalid("expected a position in this sort order"))?;
     let after = after(keys, &values);
     Ok(Some(match filter {
         None => after,

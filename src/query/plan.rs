@@ -45,7 +45,7 @@ const GROUP_ROWS: f64 = 16_384.0;
 
 /// Cost model inputs for one segment; selectivities and sizes are estimates.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub struct Known {
+pub struct CostInputs {
     /// The number of candidate rows.
     pub rows: u64,
     /// The number of rows requested; `None` for all matches.
@@ -66,7 +66,7 @@ pub struct Known {
     pub absent_bytes: u64,
 }
 
-impl Known {
+impl CostInputs {
     /// The cost of reading `rows` scattered rows from columns of `bytes` in total.
     fn documents(&self, rows: f64, bytes: u64) -> f64 {
         let pages = (self.rows as f64 / PAGE_ROWS).max(1.0);
@@ -114,7 +114,7 @@ impl Known {
     }
 }
 
-impl fmt::Display for Known {
+impl fmt::Display for CostInputs {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
@@ -134,7 +134,7 @@ mod tests {
     use super::*;
 
     /// Top 100 of a million rows by a cached column, with an indexed filter that matches half.
-    const KNOWN: Known = Known {
+    const KNOWN: CostInputs = CostInputs {
         rows: 1_000_000,
         wanted: Some(100),
         share: 0.5,
@@ -148,13 +148,13 @@ mod tests {
 
     #[test]
     fn plan_of_each_situation_is_the_cheapest() {
-        let no_index = Known {
+        let no_index = CostInputs {
             share_by_index: 1.0,
             filter_bytes: 0,
             rest_bytes: 8 << 20,
             ..KNOWN
         };
-        let cold = Known {
+        let cold = CostInputs {
             absent_bytes: 4 << 20,
             ..KNOWN
         };
@@ -166,7 +166,7 @@ mod tests {
                 "many match, no index tells which",
             ),
             (
-                Known {
+                CostInputs {
                     share: 0.000_1,
                     ..no_index
                 },
@@ -174,7 +174,7 @@ mod tests {
                 "few match: all rows would be looked at",
             ),
             (
-                Known {
+                CostInputs {
                     wanted: None,
                     ..no_index
                 },
@@ -182,7 +182,7 @@ mod tests {
                 "all that match are needed",
             ),
             (
-                Known {
+                CostInputs {
                     rank_bytes: None,
                     ..no_index
                 },
@@ -191,7 +191,7 @@ mod tests {
             ),
             (cold, Plan::Together, "a wave less"),
             (
-                Known {
+                CostInputs {
                     share: 0.000_01,
                     ..cold
                 },
@@ -199,7 +199,7 @@ mod tests {
                 "little of the column is needed",
             ),
             (
-                Known {
+                CostInputs {
                     absent_bytes: 9 << 20,
                     ..cold
                 },
@@ -213,11 +213,11 @@ mod tests {
 
     #[test]
     fn plan_asked_for_is_taken_where_it_can_be() {
-        let no_order = Known {
+        let no_order = CostInputs {
             rank_bytes: None,
             ..KNOWN
         };
-        let all_needed = Known {
+        let all_needed = CostInputs {
             wanted: None,
             ..KNOWN
         };

@@ -17,7 +17,7 @@ pub enum Dist {
 
 /// A value computed for a row.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Computed {
+pub enum ComputedValue {
     /// A distance or a score.
     Dist(Dist),
     /// Highlighted text fragments.
@@ -49,7 +49,7 @@ pub struct Row {
     /// The requested attributes that the row has, sorted by name; never `Value::Null`.
     pub attributes: Vec<(Arc<str>, Value)>,
     /// Computed values in request order; a distance is omitted if the row has no vector.
-    pub computed: Vec<(Arc<str>, Computed)>,
+    pub computed: Vec<(Arc<str>, ComputedValue)>,
     /// Per-subquery explanations, if requested.
     pub explained: Vec<Explanation>,
 }
@@ -85,7 +85,7 @@ pub struct Coverage {
 
 /// The data omitted from a degraded result.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Degraded {
+pub struct Degradation {
     /// The segments, ascending: claim and number.
     pub segments: Vec<String>,
     /// An upper bound on the documents omitted.
@@ -100,7 +100,7 @@ pub struct Reply {
     /// Coverage and cost.
     pub coverage: Coverage,
     /// Unreadable segments; `None` if the result is complete.
-    pub degraded: Option<Degraded>,
+    pub degraded: Option<Degradation>,
 }
 
 /// An aggregate value.
@@ -127,7 +127,7 @@ pub struct Group {
 
 /// The ground truth of one search.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Truth {
+pub struct GroundTruth {
     /// The query vector.
     pub vector: Vec<f32>,
     /// The nearest rows, nearest first, with the vector attribute.
@@ -144,12 +144,12 @@ pub struct RecallReport {
     /// Mean result count of the searches with default settings.
     pub ann_count: f64,
     /// The ground truth of each search, if requested.
-    pub truth: Option<Vec<Truth>>,
+    pub truth: Option<Vec<GroundTruth>>,
 }
 
 /// The result of one subquery.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Found {
+pub enum SubqueryResult {
     /// Winners in order.
     Rows(Vec<Row>),
     /// Ungrouped aggregates, with their labels.
@@ -169,7 +169,7 @@ pub enum Found {
     Plan(String),
 }
 
-impl Found {
+impl SubqueryResult {
     /// Returns the rows; empty for other kinds of result.
     pub fn into_rows(self) -> Vec<Row> {
         match self {
@@ -181,21 +181,21 @@ impl Found {
 
 /// The results of all subqueries of a request, read from one state.
 #[derive(Debug, Clone, PartialEq, Default)]
-pub struct Answers {
+pub struct QueryResponse {
     /// A result per subquery, in order.
-    pub found: Vec<Found>,
+    pub found: Vec<SubqueryResult>,
     /// Combined coverage and cost.
     pub coverage: Coverage,
     /// Unreadable segments; `None` if the results are complete.
-    pub degraded: Option<Degraded>,
+    pub degraded: Option<Degradation>,
     /// The cursor of the next page; `None` on the last page or without pagination.
     pub next: Option<Cursor>,
 }
 
-impl From<Reply> for Answers {
+impl From<Reply> for QueryResponse {
     fn from(reply: Reply) -> Self {
         Self {
-            found: vec![Found::Rows(reply.rows)],
+            found: vec![SubqueryResult::Rows(reply.rows)],
             coverage: reply.coverage,
             degraded: reply.degraded,
             next: None,
@@ -203,10 +203,14 @@ impl From<Reply> for Answers {
     }
 }
 
-impl From<Answers> for Reply {
+impl From<QueryResponse> for Reply {
     /// Takes the rows of the first subquery.
-    fn from(answers: Answers) -> Self {
-        let rows = answers.found.into_iter().next().map(Found::into_rows);
+    fn from(answers: QueryResponse) -> Self {
+        let rows = answers
+            .found
+            .into_iter()
+            .next()
+            .map(SubqueryResult::into_rows);
         let rows = rows.unwrap_or_default();
         Self {
             rows,

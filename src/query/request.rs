@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::plan::Plan;
-use crate::text::HighlightForm;
+use crate::text::HighlightOptions;
 use crate::types::document::RawValue;
 use crate::types::filter::Filter;
 use crate::types::{DistanceMetric, NamespaceId, WalSeq};
@@ -118,7 +118,7 @@ pub enum Compute {
         /// The attribute.
         attribute: String,
         /// Fragment selection and output options.
-        form: HighlightForm,
+        form: HighlightOptions,
         /// Overrides the query's ranking for fragments; `$fragment` refers to the attribute.
         rank_by: Option<ScoreExpr>,
     },
@@ -293,7 +293,7 @@ pub struct Recall {
 
 /// A subquery of a request.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Ask {
+pub enum Subquery {
     /// Ranked rows. Consistency and `allow_degraded` come from the request.
     Rows(Query),
     /// Aggregates.
@@ -330,9 +330,9 @@ pub struct Fuse {
 
 /// A query request: subqueries that all read one state.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Questions {
+pub struct QueryRequest {
     /// 1 to 16 subqueries.
-    pub asks: Vec<Ask>,
+    pub asks: Vec<Subquery>,
     /// Fuses the results into one list; all subqueries must then be row queries.
     pub fuse: Option<Fuse>,
     /// Whether to return the plan instead of executing it.
@@ -400,7 +400,7 @@ impl ScoreExpr {
     }
 }
 
-impl Ask {
+impl Subquery {
     /// The pagination mode.
     pub fn paging(&self) -> &Paging {
         match self {
@@ -449,13 +449,13 @@ impl Ask {
     }
 }
 
-impl From<Query> for Questions {
+impl From<Query> for QueryRequest {
     fn from(query: Query) -> Self {
         Self {
             consistency: query.consistency,
             as_of: None,
             allow_degraded: query.allow_degraded,
-            asks: vec![Ask::Rows(query)],
+            asks: vec![Subquery::Rows(query)],
             fuse: None,
             explain: false,
             explain_rows: false,

@@ -17,14 +17,14 @@ use std::sync::Arc;
 use arrow::array::{Array, ArrayRef, AsArray, ListArray, RecordBatch};
 
 use groups::Groups;
-use running::Running;
+use running::Accumulator;
 use sketch::Sketch;
 
 use super::exact::ExactSum;
 use super::key;
 use super::order::not_found;
 use super::page::{self, PageKey};
-use super::reply::{Found, Group, Total};
+use super::reply::{Group, SubqueryResult, Total};
 use super::request::{Aggregate, Fold, GroupBy};
 use crate::error::{Error, Result};
 use crate::filter::{self, BoundFilter, RowMask, Target};
@@ -94,7 +94,11 @@ impl BoundTotals {
                 ))),
             }
         };
-        between("`aggregate_by`", 1..=limits::FOLDS_MAX, asked.folds.len())?;
+        between(
+            "`aggregate_by`",
+            1..=limits::AGGREGATES_MAX,
+            asked.folds.len(),
+        )?;
         between("`group_by`", 0..=limits::GROUP_KEYS_MAX, asked.groups.len())?;
         between("`limit`", 1..=limits::QUERY_LIMIT_MAX, asked.limit)?;
         let kept = asked.offset.saturating_add(asked.limit);
@@ -153,10 +157,10 @@ impl BoundTotals {
 fn page_keys(groups: &[BoundGroup]) -> Result<Vec<PageKey>> {
     let refused = |why: &str| Error::invalid(format!("`cursor` needs groups: {why}"));
     if groups.is_empty() {
-        return Err(refused("without `group_by` there is one answer"));
+        return Err(refused("without `group_by` there is only one result"));
     }
     if groups.iter().any(|group| group.each) {
-        return Err(refused("`ForEachUnique` has no pages"));
+        return Err(refused("`ForEachUnique` does not support pagination"));
     }
     let keys = groups.iter().map(|group| PageKey {
         target: Target::Attribute(group.attr),
@@ -206,7 +210,7 @@ fn bind_group(group: &GroupBy, schema: &NamespaceSchema) -> Result<BoundGroup> {
     let name = &group.attribute;
     let refused = |why: &str| Error::invalid(format!("cannot group by attribute `{name}`: {why}"));
     if name == "id" {
-        return Err(refused("an id is of one document only"));
+        return Err(refused("ids are unique"));
     }
     let attribute: &AttributeSchema = schema.get(name).ok_or_else(|| not_found(name))?;
     let kind = match (attribute.kind, group.each) {
@@ -256,7 +260,7 @@ impl Totals {
             plan.groups.is_empty() && plan.folds.iter().all(|fold| *fold == BoundFold::Count);
         if counted {
             for running in self.all(&plan).iter_mut() {
-                if let Running::Count(count) = running {
+                if let Accumulator::Count(count) = running {
                     *count += n_rows as u64;
                 }
             }
@@ -312,7 +316,7 @@ impl Totals {
     }
 
     /// The single group of an ungrouped aggregation.
-    fn all(&mut self, plan: &BoundTotals) -> &mut [Running] {
+    fn all(&mut self, plan: &BoundTotals) -> &mut [Accumulator] {
         if self.groups.len() == 0 {
             self.groups.insert(Arc::default(), begin(plan));
         }
@@ -351,7 +355,7 @@ impl Totals {
         }
         if self.groups.key_bytes() > limits::GROUPED_KEY_BYTES_MAX {
             return Err(Error::invalid(format!(
-                "the keys of the groups are too long: expected at most {} bytes together",
+                "group keys are too long: expected at most {} bytes in total",
                 limits::GROUPED_KEY_BYTES_MAX
             )));
         }
@@ -384,7 +388,7 @@ impl Totals {
     /// Returns the aggregates, and the last group's key if another page follows.
     ///
     /// Errors: `InvalidRequest` if a float sum overflows.
-    pub fn finish(mut self) -> Result<(Found, Option<Arc<[u8]>>)> {
+    pub fn finish(mut self) -> Result<(SubqueryResult, Option<Arc<[u8]>>)> {
         let plan = Arc::clone(&self.plan);
         let is_last = self.groups.len() < plan.limit;
         if plan.paged && !is_last {
@@ -394,7 +398,7 @@ impl Totals {
         if plan.groups.is_empty() {
             let totals = totals_of(self.all(&plan), &plan)?;
             let labels = plan.labels.iter().map(Arc::clone);
-            return Ok((Found::Totals(labels.zip(totals).collect()), None));
+            return Ok((SubqueryResult::Totals(labels.zip(totals).collect()), None));
         }
         let groups = self.groups.iter().skip(plan.offset);
         let groups = groups.map(|(key, group)| {
@@ -407,7 +411,7 @@ impl Totals {
                 totals: totals_of(group, &plan)?,
             })
         });
-        let found = Found::Groups {
+        let found = SubqueryResult::Groups {
             keys: Arc::clone(&plan.keys),
             labels: Arc::clone(&plan.labels),
             groups: groups.collect::<Result<_>>()?,
@@ -416,21 +420,21 @@ impl Totals {
     }
 }
 
-fn begin(plan: &BoundTotals) -> impl Iterator<Item = Running> {
+fn begin(plan: &BoundTotals) -> impl Iterator<Item = Accumulator> {
     plan.folds.iter().map(|fold| match fold {
-        BoundFold::Count => Running::Count(0),
-        BoundFold::Integers(_) => Running::Integers(0),
-        BoundFold::Floats(_) => Running::Floats(ExactSum::default()),
-        BoundFold::Mean(_) => Running::Mean {
+        BoundFold::Count => Accumulator::Count(0),
+        BoundFold::Integers(_) => Accumulator::Integers(0),
+        BoundFold::Floats(_) => Accumulator::Floats(ExactSum::default()),
+        BoundFold::Mean(_) => Accumulator::Mean {
             integers: 0,
             floats: ExactSum::default(),
             n_values: 0,
         },
-        BoundFold::Percentile(_, share) => Running::Percentile {
+        BoundFold::Percentile(_, share) => Accumulator::Percentile {
             share: *share,
             values: Sketch::default(),
         },
-        BoundFold::Least(_, kind) | BoundFold::Greatest(_, kind) => Running::Extreme {
+        BoundFold::Least(_, kind) | BoundFold::Greatest(_, kind) => Accumulator::Extreme {
             kind: *kind,
             is_greatest: matches!(fold, BoundFold::Greatest(..)),
             found: None,
@@ -438,10 +442,10 @@ fn begin(plan: &BoundTotals) -> impl Iterator<Item = Running> {
     })
 }
 
-fn totals_of(group: &[Running], plan: &BoundTotals) -> Result<Vec<Total>> {
-    let total = |(running, label): (&Running, &Arc<str>)| match running.total() {
+fn totals_of(group: &[Accumulator], plan: &BoundTotals) -> Result<Vec<Total>> {
+    let total = |(running, label): (&Accumulator, &Arc<str>)| match running.total() {
         Total::Float(sum) if !sum.is_finite() => Err(Error::invalid(format!(
-            "`{label}`: the sum is beyond the largest float"
+            "`{label}`: the sum exceeds the largest float"
         ))),
         total => Ok(total),
     };
@@ -465,18 +469,18 @@ impl<'a> FoldColumn<'a> {
     }
 }
 
-fn add(group: &mut [Running], folds: &[FoldColumn<'_>], row: usize) {
+fn add(group: &mut [Accumulator], folds: &[FoldColumn<'_>], row: usize) {
     for (running, fold) in group.iter_mut().zip(folds) {
         match (running, fold) {
-            (Running::Count(count), _) => *count += 1,
+            (Accumulator::Count(count), _) => *count += 1,
             (_, FoldColumn::Column(Some(column))) if column.array().is_null(row) => {}
-            (Running::Integers(sum), FoldColumn::Column(Some(ScalarColumn::Int(array)))) => {
+            (Accumulator::Integers(sum), FoldColumn::Column(Some(ScalarColumn::Int(array)))) => {
                 *sum += i128::from(array.value(row));
             }
-            (Running::Integers(sum), FoldColumn::Column(Some(ScalarColumn::Uint(array)))) => {
+            (Accumulator::Integers(sum), FoldColumn::Column(Some(ScalarColumn::Uint(array)))) => {
                 *sum += i128::from(array.value(row));
             }
-            (Running::Floats(sum), FoldColumn::Column(Some(ScalarColumn::Float(array)))) => {
+            (Accumulator::Floats(sum), FoldColumn::Column(Some(ScalarColumn::Float(array)))) => {
                 sum.add(array.value(row));
             }
             (running, FoldColumn::Column(Some(column))) => match column {

@@ -46,7 +46,7 @@ pub fn cast(rows: &RecordBatch, casts: &[Cast], schema: &NamespaceSchema) -> Res
         *column.ok_or_else(broken)? = vectors.finish()?;
     }
     RecordBatch::try_new(aligned.schema(), columns)
-        .map_err(|error| Error::internal("cannot make vectors of lists").with_source(error))
+        .map_err(|error| Error::internal("cannot cast lists to vectors").with_source(error))
 }
 
 /// Converts a list to a vector. Errors: a description of the offending value.

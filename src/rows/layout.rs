@@ -174,7 +174,7 @@ pub fn check(batch: &RecordBatch) -> Result<()> {
         let is_own = attr.is_some_and(|attr| **field == field_of(attr, field.data_type().clone()));
         if !is_own || attr <= last || !legal_type(field.data_type()) {
             return Err(Error::corrupted(format!(
-                "column `{}` of type {} does not belong into a batch of rows at its place",
+                "column `{}` of type {} is invalid or out of order in a batch of rows",
                 field.name(),
                 field.data_type()
             )));

@@ -11,7 +11,6 @@
 //! Must not know: IO, the log, JSON. Read `layout.rs` first.
 
 pub mod align;
-pub mod beside;
 pub mod build;
 pub mod cast;
 pub mod cell;
@@ -22,17 +21,18 @@ pub mod raw;
 pub mod size;
 pub mod sparse;
 pub mod sum;
+pub mod synthetic;
 pub mod vectors;
 
 pub use align::{align, concat, take_rows};
-pub use beside::{number_column, of_ids, with_numbers, with_seqs};
 pub use build::RowsBuilder;
 pub use cast::{Cast, cast};
 pub use cell::{ScalarColumn, value_at, value_of, vector_nulls, vectors};
 pub use ids::{detached, id_array, id_at, id_ref_at, ids_of};
 pub use layout::{arrow_schema, column, id_column};
-pub use overlay::{Given, overlay};
+pub use overlay::{PatchedAttribute, overlay};
 pub use size::{logical_bytes, memory_bytes, row_bytes};
 pub use sparse::SparseColumn;
 pub use sum::RowSum;
+pub use synthetic::{number_column, of_ids, with_numbers, with_seqs};
 pub use vectors::VectorColumn;

@@ -10,7 +10,7 @@ use crate::types::AttrId;
 
 /// The rows of a patch batch that set an attribute, possibly to null.
 #[derive(Debug, Clone)]
-pub struct Given {
+pub struct PatchedAttribute {
     /// The attribute.
     pub attr: AttrId,
     /// Row numbers in the patch batch, ascending.
@@ -23,7 +23,7 @@ pub struct Given {
 pub fn overlay(
     current: &RecordBatch,
     patches: &RecordBatch,
-    given: &[Given],
+    given: &[PatchedAttribute],
     patch_rows: &[u32],
 ) -> Result<RecordBatch> {
     if patch_rows.len() != current.num_rows() {
@@ -115,9 +115,9 @@ mod tests {
         of(A).iter().zip(of(B)).map(|(a, b)| [a, b]).collect()
     }
 
-    fn given(attr: AttrId, rows: &[u32]) -> Given {
+    fn given(attr: AttrId, rows: &[u32]) -> PatchedAttribute {
         let rows = rows.to_vec();
-        Given { attr, rows }
+        PatchedAttribute { attr, rows }
     }
 
     #[test]

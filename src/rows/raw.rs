@@ -239,7 +239,7 @@ fn decode_base64(text: &[u8], out: &mut Vec<f32>) -> Result<(), String> {
         return Err(describe_base64(text));
     };
     if n_bytes % size_of::<f32>() != 0 {
-        return Err(format!("{n_bytes} bytes, no multiple of 4"));
+        return Err(format!("{n_bytes} bytes, not a multiple of 4"));
     }
     out.resize(n_bytes / size_of::<f32>(), 0.0);
     let bytes = bytemuck::cast_slice_mut::<f32, u8>(out);
@@ -335,7 +335,7 @@ fn clip(name: &str) -> String {
 fn describe_base64(text: &[u8]) -> String {
     match STANDARD.decode(text) {
         Err(error) => format!("text with {error}"),
-        Ok(_) => "text that is no base64".to_owned(),
+        Ok(_) => "text that is not base64".to_owned(),
     }
 }
 
@@ -490,8 +490,8 @@ mod tests {
             ("AAAA AAAAAAAAAAA", "Invalid symbol 32, offset 4"),
             ("AAAAA=", "text with"),
             ("A", "text with"),
-            ("AAAA", "3 bytes, no multiple of 4"),
-            ("AAAAAAA=", "5 bytes, no multiple of 4"),
+            ("AAAA", "3 bytes, not a multiple of 4"),
+            ("AAAAAAA=", "5 bytes, not a multiple of 4"),
             ("", "found 0"),
             ("AADAfw==", "NaN at position 0"),
         ];

@@ -144,7 +144,7 @@ impl SparseBuilder {
     pub(super) fn finish(mut self) -> Result<ArrayRef> {
         let broken = |error| Error::internal("cannot build a column of maps").with_source(error);
         let DataType::Map(field, ordered) = data_type() else {
-            return Err(Error::internal("sparse vectors are no maps"));
+            return Err(Error::internal("sparse vector type is not a map"));
         };
         let DataType::Struct(parts) = field.data_type() else {
             return Err(Error::internal("sparse vectors have no entries"));

@@ -29,7 +29,7 @@ type Job = Box<dyn FnOnce() + Send>;
 ///
 /// Dropping the pool drains the queue, then joins the threads.
 pub struct ComputePool {
-    shared: Arc<Shared>,
+    shared: Arc<PoolState>,
     threads: Vec<JoinHandle<()>>,
     /// Whether jobs run on the calling task, without threads.
     inline: bool,
@@ -37,7 +37,7 @@ pub struct ComputePool {
     background: Option<Box<ComputePool>>,
 }
 
-struct Shared {
+struct PoolState {
     queue: Mutex<Queue>,
     /// Wakes one thread per job, and all threads on close.
     wake: Condvar,
@@ -68,14 +68,14 @@ impl ComputePool {
             0 => (n_cores() / 2).max(1),
             n => n,
         };
-        let pool = Self::start(n_threads, "background", step_back)?;
+        let pool = Self::start(n_threads, "background", lower_priority)?;
         self.background = Some(Box::new(pool));
         Ok(self)
     }
 
     /// Starts threads, each of which runs `begin` first.
     fn start(n_threads: usize, name: &str, begin: fn()) -> Result<Self> {
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(PoolState {
             queue: Mutex::default(),
             wake: Condvar::new(),
             places: Arc::new(Semaphore::new(
@@ -109,7 +109,7 @@ impl ComputePool {
     /// Creates a pool that runs each job on the calling task after one yield. For deterministic simulation.
     pub fn inline() -> Self {
         Self {
-            shared: Arc::new(Shared {
+            shared: Arc::new(PoolState {
                 queue: Mutex::default(),
                 wake: Condvar::new(),
                 places: Arc::new(Semaphore::new(QUEUE_JOBS_PER_THREAD)),
@@ -218,7 +218,7 @@ impl fmt::Debug for ComputePool {
     }
 }
 
-impl Shared {
+impl PoolState {
     fn push(&self, place: OwnedSemaphorePermit, job: impl FnOnce() + Send + 'static) {
         let job = Box::new(move || {
             drop(place);
@@ -254,7 +254,7 @@ pub(super) fn n_cores() -> usize {
 }
 
 /// Lowers the current thread's scheduling priority. Best effort.
-fn step_back() {
+fn lower_priority() {
     // Only Linux has per-thread priorities; elsewhere this would affect the whole process.
     #[cfg(target_os = "linux")]
     let _ = rustix::process::setpriority_process(None, BACKGROUND_NICENESS);

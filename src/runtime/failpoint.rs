@@ -4,13 +4,13 @@
 //! `w3=die-before@20` aborts on the 20th hit of `w3`, before the enclosed operation; `@20+` fires on every hit from the
 //! 20th on. `docs/reliability.md` lists each point's operation and guarantees.
 //!
-//! Failpoints require debug assertions. In release builds [`Arrival`] is empty and [`Injected`] uninhabited, so the
+//! Failpoints require debug assertions. In release builds [`Arrival`] is empty and [`InjectedError`] uninhabited, so the
 //! branches on them compile away; the variable is not read.
 
 #[cfg(debug_assertions)]
-pub use armed::{Action, Arrival, Injected, VARIABLE, arm, forces, reach, reach_forced};
+pub use armed::{Action, Arrival, InjectedError, VARIABLE, arm, forces, reach, reach_forced};
 #[cfg(not(debug_assertions))]
-pub use unarmed::{Arrival, Injected, arm, forces, reach, reach_forced};
+pub use unarmed::{Arrival, InjectedError, arm, forces, reach, reach_forced};
 
 /// A crash point of the protocol. Fires before or after the operation it encloses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -159,7 +159,7 @@ mod armed {
 
     /// An injected failure, which the caller turns into the operation's usual error.
     #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-    pub struct Injected;
+    pub struct InjectedError;
 
     /// A hit of a failpoint. Check it before and after the enclosed operation.
     #[derive(Debug, Clone, Copy)]
@@ -168,7 +168,7 @@ mod armed {
 
     /// The parsed value of the variable.
     #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-    struct Order {
+    struct Spec {
         point: FailPoint,
         action: Action,
         /// The first hit that fires, counted from 1.
@@ -178,33 +178,33 @@ mod armed {
     }
 
     #[derive(Debug)]
-    struct Armed {
-        order: Order,
+    struct ArmedPoint {
+        order: Spec,
         arrivals: AtomicU64,
     }
 
-    static ARMED: OnceLock<Armed> = OnceLock::new();
+    static ARMED: OnceLock<ArmedPoint> = OnceLock::new();
 
     /// Arms the failpoint named in the environment. Only the first call in a process has an effect.
     ///
     /// Errors: `InvalidRequest` for a malformed value, naming the expected form.
     #[allow(
         clippy::disallowed_methods,
-        reason = "no setting: users must not have it, and release builds do not"
+        reason = "test-only variable, absent from release builds"
     )]
     pub fn arm() -> Result<()> {
         let Some(text) = std::env::var_os(VARIABLE) else {
             return Ok(());
         };
         let order = parse(&text.to_string_lossy())?;
-        ARMED.get_or_init(|| Armed {
+        ARMED.get_or_init(|| ArmedPoint {
             order,
             arrivals: AtomicU64::new(0),
         });
         Ok(())
     }
 
-    fn parse(text: &str) -> Result<Order> {
+    fn parse(text: &str) -> Result<Spec> {
         let refuse = |expected: &str| {
             Error::invalid(format!(
                 "{VARIABLE}: expected {expected}, found `{text}`; an example is `w3=die-before@2`"
@@ -230,7 +230,7 @@ mod armed {
             None => (hit, false),
         };
         let hit = hit.parse().ok().filter(|hit| *hit > 0);
-        Ok(Order {
+        Ok(Spec {
             point,
             action,
             hit: hit.ok_or_else(|| refuse("a hit from 1"))?,
@@ -238,20 +238,20 @@ mod armed {
         })
     }
 
-    impl Order {
+    impl Spec {
         fn strikes(self, arrival: u64) -> bool {
             arrival == self.hit || (self.lasting && arrival > self.hit)
         }
     }
 
-    impl Armed {
+    impl ArmedPoint {
         fn arrive(&self) -> bool {
             let arrival = self.arrivals.fetch_add(1, Ordering::SeqCst) + 1;
             self.order.strikes(arrival)
         }
     }
 
-    fn armed(point: FailPoint) -> Option<&'static Armed> {
+    fn armed(point: FailPoint) -> Option<&'static ArmedPoint> {
         ARMED.get().filter(|armed| armed.order.point == point)
     }
 
@@ -263,7 +263,7 @@ mod armed {
 
     /// Records a hit and returns whether the failpoint forces a passing check to fail.
     pub fn forces(point: FailPoint) -> bool {
-        armed(point).is_some_and(Armed::arrive)
+        armed(point).is_some_and(ArmedPoint::arrive)
     }
 
     /// Hits a failpoint that fires only after `forces` has failed its check.
@@ -275,42 +275,42 @@ mod armed {
 
     impl Arrival {
         /// Runs the action due before the operation. Cancel safe.
-        pub async fn before(self) -> Option<Injected> {
+        pub async fn before(self) -> Option<InjectedError> {
             self.meet(Action::DieBefore, Action::ErrorBefore, Action::HangBefore)
                 .await
         }
 
         /// Runs the action due after the operation. Cancel safe.
-        pub async fn after(self) -> Option<Injected> {
+        pub async fn after(self) -> Option<InjectedError> {
             self.meet(Action::DieAfter, Action::ErrorAfter, Action::HangAfter)
                 .await
         }
 
         /// Blocking version of `before`.
-        pub fn before_blocking(self) -> Option<Injected> {
+        pub fn before_blocking(self) -> Option<InjectedError> {
             self.meet_blocking(Action::DieBefore, Action::ErrorBefore, Action::HangBefore)
         }
 
         /// Blocking version of `after`.
-        pub fn after_blocking(self) -> Option<Injected> {
+        pub fn after_blocking(self) -> Option<InjectedError> {
             self.meet_blocking(Action::DieAfter, Action::ErrorAfter, Action::HangAfter)
         }
 
-        async fn meet(self, die: Action, error: Action, hang: Action) -> Option<Injected> {
+        async fn meet(self, die: Action, error: Action, hang: Action) -> Option<InjectedError> {
             if self.strike(die, error, hang)? == hang {
                 std::future::pending::<()>().await;
             }
-            Some(Injected)
+            Some(InjectedError)
         }
 
-        fn meet_blocking(self, die: Action, error: Action, hang: Action) -> Option<Injected> {
+        fn meet_blocking(self, die: Action, error: Action, hang: Action) -> Option<InjectedError> {
             if self.strike(die, error, hang)? == hang {
                 loop {
                     // `park` may wake spuriously.
                     std::thread::park();
                 }
             }
-            Some(Injected)
+            Some(InjectedError)
         }
 
         /// Returns the action that fires on this side; aborts if it is `die`.
@@ -384,12 +384,12 @@ mod armed {
 }
 
 #[cfg(not(debug_assertions))]
-#[allow(missing_docs, reason = "documented where it does something")]
+#[allow(missing_docs, reason = "documented in `armed`")]
 mod unarmed {
     use super::FailPoint;
 
     #[derive(Debug, Clone, Copy)]
-    pub enum Injected {}
+    pub enum InjectedError {}
 
     #[derive(Debug, Clone, Copy)]
     pub struct Arrival;
@@ -416,22 +416,22 @@ mod unarmed {
 
     impl Arrival {
         #[inline(always)]
-        pub async fn before(self) -> Option<Injected> {
+        pub async fn before(self) -> Option<InjectedError> {
             None
         }
 
         #[inline(always)]
-        pub async fn after(self) -> Option<Injected> {
+        pub async fn after(self) -> Option<InjectedError> {
             None
         }
 
         #[inline(always)]
-        pub fn before_blocking(self) -> Option<Injected> {
+        pub fn before_blocking(self) -> Option<InjectedError> {
             None
         }
 
         #[inline(always)]
-        pub fn after_blocking(self) -> Option<Injected> {
+        pub fn after_blocking(self) -> Option<InjectedError> {
             None
         }
     }

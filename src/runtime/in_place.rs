@@ -8,10 +8,10 @@ use std::task::{Context, Poll, Wake, Waker};
 use futures::task::AtomicWaker;
 
 /// Maximum consecutive polls before yielding to other tasks.
-const TURNS_MAX: usize = 4;
+const POLLS_MAX: usize = 4;
 
 /// The future is not being polled: wakeups are forwarded to the task.
-const RESTING: u8 = 0;
+const IDLE: u8 = 0;
 /// The future is being polled.
 const RUNNING: u8 = 1;
 /// The future was woken during a poll and must be polled again.
@@ -25,18 +25,18 @@ const WOKEN: u8 = 2;
 ///
 /// Cancel safe if the inner future is.
 #[derive(Debug)]
-pub struct InPlace<F> {
+pub struct RepollFuture<F> {
     future: Pin<Box<F>>,
     relay: Arc<Relay>,
     /// The cached waker of `relay`.
     waker: Waker,
 }
 
-impl<F: Future> InPlace<F> {
+impl<F: Future> RepollFuture<F> {
     /// Wraps a future.
     pub fn new(future: F) -> Self {
         let relay = Arc::new(Relay {
-            state: AtomicU8::new(RESTING),
+            state: AtomicU8::new(IDLE),
             task: AtomicWaker::new(),
         });
         Self {
@@ -47,13 +47,13 @@ impl<F: Future> InPlace<F> {
     }
 }
 
-impl<F: Future> Future for InPlace<F> {
+impl<F: Future> Future for RepollFuture<F> {
     type Output = F::Output;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
         let this = &mut *self;
         this.relay.task.register(cx.waker());
-        for _ in 0..TURNS_MAX {
+        for _ in 0..POLLS_MAX {
             this.relay.state.store(RUNNING, Ordering::SeqCst);
             let mut within = Context::from_waker(&this.waker);
             if let Poll::Ready(output) = this.future.as_mut().poll(&mut within) {
@@ -63,7 +63,7 @@ impl<F: Future> Future for InPlace<F> {
                 return Poll::Pending;
             }
         }
-        this.relay.state.store(RESTING, Ordering::SeqCst);
+        this.relay.state.store(IDLE, Ordering::SeqCst);
         cx.waker().wake_by_ref();
         Poll::Pending
     }
@@ -81,7 +81,7 @@ impl Relay {
     fn rest(&self) -> bool {
         let (order, failed) = (Ordering::SeqCst, Ordering::SeqCst);
         self.state
-            .compare_exchange(RUNNING, RESTING, order, failed)
+            .compare_exchange(RUNNING, IDLE, order, failed)
             .is_ok()
     }
 }
@@ -94,7 +94,7 @@ impl Wake for Relay {
     fn wake_by_ref(self: &Arc<Self>) {
         let (order, failed) = (Ordering::SeqCst, Ordering::SeqCst);
         let was = self.state.compare_exchange(RUNNING, WOKEN, order, failed);
-        if was == Err(RESTING) {
+        if was == Err(IDLE) {
             self.task.wake();
         }
     }
@@ -125,7 +125,7 @@ mod tests {
     }
 
     /// Wakes itself in its first `times` polls, and is ready in the one after.
-    fn selfish(times: usize) -> (Arc<AtomicUsize>, impl Future<Output = ()>) {
+    fn self_waking(times: usize) -> (Arc<AtomicUsize>, impl Future<Output = ()>) {
         let polls = Arc::new(AtomicUsize::new(0));
         let counted = Arc::clone(&polls);
         let future = std::future::poll_fn(move |cx| {
@@ -142,13 +142,13 @@ mod tests {
     fn future_that_wakes_itself_runs_again_without_its_task() {
         let wakes = Arc::new(Wakes::default());
         let waker = Waker::from(Arc::clone(&wakes));
-        let (polls, future) = selfish(TURNS_MAX - 1);
-        let mut future = std::pin::pin!(InPlace::new(future));
+        let (polls, future) = self_waking(POLLS_MAX - 1);
+        let mut future = std::pin::pin!(RepollFuture::new(future));
         let done = future.as_mut().poll(&mut Context::from_waker(&waker));
         assert!(done.is_ready());
         assert_eq!(
             (polls.load(Ordering::SeqCst), wakes.count()),
-            (TURNS_MAX, 0)
+            (POLLS_MAX, 0)
         );
     }
 
@@ -156,13 +156,13 @@ mod tests {
     fn future_that_never_rests_lets_others_run() {
         let wakes = Arc::new(Wakes::default());
         let waker = Waker::from(Arc::clone(&wakes));
-        let (polls, future) = selfish(usize::MAX);
-        let mut future = std::pin::pin!(InPlace::new(future));
+        let (polls, future) = self_waking(usize::MAX);
+        let mut future = std::pin::pin!(RepollFuture::new(future));
         for turn in 1..=3 {
             let done = future.as_mut().poll(&mut Context::from_waker(&waker));
             assert!(done.is_pending());
             let polls = polls.load(Ordering::SeqCst);
-            assert_eq!((polls, wakes.count()), (turn * TURNS_MAX, turn));
+            assert_eq!((polls, wakes.count()), (turn * POLLS_MAX, turn));
         }
     }
 
@@ -170,7 +170,7 @@ mod tests {
     fn wake_from_elsewhere_reaches_the_task_of_the_last_poll() {
         let (first, last) = (Arc::new(Wakes::default()), Arc::new(Wakes::default()));
         let (sender, receiver) = oneshot::channel();
-        let mut future = std::pin::pin!(InPlace::new(receiver));
+        let mut future = std::pin::pin!(RepollFuture::new(receiver));
         for wakes in [&first, &last] {
             let waker = Waker::from(Arc::clone(wakes));
             let done = future.as_mut().poll(&mut Context::from_waker(&waker));
@@ -188,7 +188,7 @@ mod tests {
     async fn wakes_of_other_threads_are_never_lost() {
         for _ in 0..2_000 {
             let (sender, receiver) = oneshot::channel();
-            let receiving = tokio::task::JoinSet::from_iter([InPlace::new(receiver)]);
+            let receiving = tokio::task::JoinSet::from_iter([RepollFuture::new(receiver)]);
             let sending = tokio::task::JoinSet::from_iter([async { sender.send(()) }]);
             let (received, sent) = tokio::join!(receiving.join_all(), sending.join_all());
             assert_eq!((received, sent), (vec![Ok(())], vec![Ok(())]));

@@ -14,9 +14,9 @@ pub mod in_place;
 pub mod memory;
 pub mod meter;
 pub mod permit;
+pub mod semaphore;
 pub mod shutdown;
 pub mod tasks;
-pub mod turns;
 
 pub use clock::{ManualClock, OsEntropy, SeededEntropy, SystemClock};
 pub use compute::ComputePool;
@@ -24,5 +24,5 @@ pub use event_loops::EventLoops;
 pub use failpoint::FailPoint;
 pub use meter::Meter;
 pub use permit::{MemoryBudget, Permit};
+pub use semaphore::{FairPermit, FairSemaphore, Rejection, SemaphoreLimits};
 pub use shutdown::Shutdown;
-pub use turns::{FairTurns, NoTurn, Turn, TurnLimits};

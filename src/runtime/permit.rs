@@ -24,7 +24,7 @@ pub struct MemoryBudget {
 
 /// A memory reservation, released on drop.
 #[derive(Debug)]
-#[must_use = "the bytes are given back when the permit is dropped"]
+#[must_use = "the bytes are released when the permit is dropped"]
 pub struct Permit {
     bytes: u64,
     _units: OwnedSemaphorePermit,
@@ -76,7 +76,7 @@ impl MemoryBudget {
     }
 
     /// Like `reserve`, but clamps `bytes` to the whole budget, so that an estimate is never rejected as too large.
-    pub async fn reserve_most(&self, bytes: u64) -> Result<Permit> {
+    pub async fn reserve_clamped(&self, bytes: u64) -> Result<Permit> {
         let total_bytes = u64::from(self.total_units) * UNIT_BYTES;
         self.reserve(bytes.min(total_bytes)).await
     }
@@ -115,7 +115,7 @@ impl MemoryBudget {
 
     fn exhausted(&self, bytes: u64, wait_ms: u64) -> Error {
         Error::unavailable(format!(
-            "memory for {} is in use: {bytes} bytes did not come free within {wait_ms} ms",
+            "memory for {} is exhausted: could not reserve {bytes} bytes within {wait_ms} ms",
             self.what
         ))
         .with_retry_after_ms(RETRY_AFTER_MS)
@@ -150,7 +150,7 @@ mod tests {
     #[tokio::test]
     async fn reserve_most_of_more_than_all_is_all() {
         let budget = MemoryBudget::new("rows", 8 << 10, NEVER_MS);
-        let permit = budget.reserve_most(u64::MAX).await.expect("all of it");
+        let permit = budget.reserve_clamped(u64::MAX).await.expect("all of it");
         assert_eq!((permit.bytes(), budget.free_bytes()), (8 << 10, 0));
     }
 

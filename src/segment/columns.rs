@@ -6,7 +6,7 @@ use std::sync::Arc;
 use arrow::array::{ArrayRef, RecordBatch};
 use futures::stream::{self, BoxStream, StreamExt};
 
-use super::reader::{Opened, SegmentReader};
+use super::reader::{OpenSegment, SegmentReader};
 use crate::error::{Error, Result};
 use crate::format::segment::{ColumnRead, ColumnStep};
 use crate::rows;
@@ -170,7 +170,7 @@ impl SegmentReader {
     /// Reads one window. Decoding and `each` run on the compute pool, fetching here.
     async fn window<T, F>(
         &self,
-        opened: &Opened,
+        opened: &OpenSegment,
         (attrs, with_id): (&[AttrId], bool),
         rows: BatchRows,
         purpose: &Purpose,

@@ -21,7 +21,7 @@ enum IdTest {
         /// Whether the bound is inclusive.
         or_equal: bool,
         /// Whether the result is negated.
-        turned: bool,
+        negated: bool,
     },
 }
 
@@ -36,7 +36,7 @@ pub(super) fn leaves(filter: &BoundFilter) -> Vec<BoundFilter> {
 }
 
 /// Whether the rows of a leaf can be looked up.
-pub fn is_of_ids(leaf: &BoundFilter) -> bool {
+pub fn is_id_leaf(leaf: &BoundFilter) -> bool {
     match leaf {
         BoundFilter::Compare {
             target: Target::Id,
@@ -57,7 +57,7 @@ fn collect(filter: &BoundFilter, into: &mut Vec<BoundFilter>) {
             children.iter().for_each(|child| collect(child, into));
         }
         BoundFilter::Not(child) => collect(child, into),
-        leaf if is_of_ids(leaf) && into.len() <= LEAVES_MAX && !into.contains(leaf) => {
+        leaf if is_id_leaf(leaf) && into.len() <= LEAVES_MAX && !into.contains(leaf) => {
             into.push(leaf.clone());
         }
         _ => {}
@@ -72,10 +72,10 @@ fn test_of(leaf: &BoundFilter) -> Option<IdTest> {
             operand,
         } => {
             let id = id_of(operand)?;
-            let before = |or_equal, turned, id| IdTest::Before {
+            let before = |or_equal, negated, id| IdTest::Before {
                 id,
                 or_equal,
-                turned,
+                negated,
             };
             Some(match comparison {
                 Comparison::Eq => IdTest::Among(vec![id]),
@@ -132,10 +132,10 @@ impl SegmentReader {
                 Some(IdTest::Before {
                     id,
                     or_equal,
-                    turned,
+                    negated,
                 }) => {
                     let mut rows = self.rows_before(footer, &id, or_equal).await?;
-                    if turned {
+                    if negated {
                         rows.not();
                     }
                     rows

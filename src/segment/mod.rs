@@ -16,12 +16,12 @@ mod warm;
 
 pub use clusters::ClusterCodes;
 pub use columns::{BatchRows, SegmentBatch};
-pub use ids::is_of_ids;
+pub use ids::is_id_leaf;
 pub use reader::{SegmentReader, missing};
 pub use resident::{Codes, ResidentCodes, ResidentIds};
 pub use resident_vectors::ResidentVectors;
-pub use select::Selected;
-pub use text::{TextQuery, is_of_tokens};
+pub use select::FilterResult;
+pub use text::{TextQuery, is_indexed_token_leaf};
 pub use vectors::{RowVectors, VectorPiece};
 pub use warm::SegmentFile;
 

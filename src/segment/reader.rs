@@ -44,7 +44,7 @@ struct Inner {
 }
 
 /// The footer, and the two files as the cache sees them.
-pub(super) struct Opened {
+pub(super) struct OpenSegment {
     pub(super) footer: Arc<Footer>,
     pub(super) parquet: Arc<CachedFile>,
     pub(super) index: Arc<CachedFile>,
@@ -137,7 +137,7 @@ impl SegmentReader {
     /// Searches id blocks; returns (index into `ids`, row) pairs.
     async fn find_in(
         &self,
-        opened: &Opened,
+        opened: &OpenSegment,
         ids: Arc<Vec<DocId>>,
         reads: Vec<IdRead>,
     ) -> Result<Vec<(usize, u32)>> {
@@ -183,7 +183,7 @@ impl SegmentReader {
     }
 
     /// Prefetches the ids of the sorted candidate `rows` from a remote store. Errors are left to the later read. Cancel safe.
-    pub async fn expect_ids_of(&self, rows: &[u32]) {
+    pub async fn prefetch_ids(&self, rows: &[u32]) {
         if self.0.bucket.kind() != StoreKind::Http || self.resident_ids().is_some() {
             return;
         }
@@ -213,7 +213,7 @@ impl SegmentReader {
         Some(stats.id_min.to_id()?..=stats.id_max.to_id()?)
     }
 
-    pub(super) async fn opened(&self) -> Result<Arc<Opened>> {
+    pub(super) async fn opened(&self) -> Result<Arc<OpenSegment>> {
         let (cache, path) = (&self.0.cache, &self.0.path);
         if let Some(opened) = cache.decoded_by((self.shortcuts(), 0), || Arc::clone(path)) {
             return Ok(opened);
@@ -277,7 +277,7 @@ impl SegmentReader {
     /// Fetches ranges of the Parquet file.
     pub(super) async fn parquet(
         &self,
-        opened: &Opened,
+        opened: &OpenSegment,
         ranges: &[Range<u64>],
         purpose: &Purpose,
     ) -> Result<Vec<Bytes>> {
@@ -302,7 +302,7 @@ impl SegmentReader {
     /// Fetches ranges of the index file.
     pub(super) async fn index_ranges(
         &self,
-        opened: &Opened,
+        opened: &OpenSegment,
         ranges: &[Range<u64>],
         admission: Admission,
     ) -> Result<Vec<Bytes>> {
@@ -310,14 +310,18 @@ impl SegmentReader {
     }
 
     /// Fetches a range of the index file to decode it.
-    pub(super) async fn index_source(&self, opened: &Opened, range: Range<u64>) -> Result<Bytes> {
+    pub(super) async fn index_source(
+        &self,
+        opened: &OpenSegment,
+        range: Range<u64>,
+    ) -> Result<Bytes> {
         self.0.cache.read_source(&opened.index, range).await
     }
 
     /// Fetches index file ranges that are always requested with the same bounds.
     pub(super) async fn index_pieces(
         &self,
-        opened: &Opened,
+        opened: &OpenSegment,
         ranges: &[Range<u64>],
         admission: Admission,
     ) -> Result<Vec<Bytes>> {
@@ -328,7 +332,7 @@ impl SegmentReader {
     /// Fetches Parquet file ranges that are always requested with the same bounds.
     pub(super) async fn parquet_pieces(
         &self,
-        opened: &Opened,
+        opened: &OpenSegment,
         ranges: &[Range<u64>],
     ) -> Result<Vec<Bytes>> {
         let cache = &self.0.cache;
@@ -340,7 +344,7 @@ impl SegmentReader {
     /// Fetches ranges of the Parquet file that have checksums of their own.
     pub(super) async fn parquet_summed<F>(
         &self,
-        opened: &Opened,
+        opened: &OpenSegment,
         ranges: &[Range<u64>],
         sums: impl FnOnce(Vec<usize>) -> F,
     ) -> Result<Vec<Bytes>>
@@ -348,7 +352,7 @@ impl SegmentReader {
         F: Future<Output = Result<Vec<u32>>>,
     {
         let cache = &self.0.cache;
-        cache.read_summed(&opened.parquet, ranges, sums).await
+        cache.read_checksummed(&opened.parquet, ranges, sums).await
     }
 
     /// Fetches a range of the index file.
@@ -358,7 +362,7 @@ impl SegmentReader {
         let ranges = std::slice::from_ref(&range);
         let bytes = self.0.cache.read(&opened.index, ranges, admission).await?;
         let only = bytes.into_iter().next();
-        only.ok_or_else(|| Error::internal("a read of one range gave none"))
+        only.ok_or_else(|| Error::internal("a single-range read returned no data"))
     }
 
     /// The bytes needed for these index file ranges that are not in memory.
@@ -387,13 +391,13 @@ impl SegmentReader {
         }
     }
 
-    async fn open(&self) -> Result<Opened> {
+    async fn open(&self) -> Result<OpenSegment> {
         let opened = match self.open_once(true).await {
             Err(error) if error.kind() == ErrorKind::Corrupted => {
                 tracing::warn!(
                     object = %self.0.segment.index.path,
                     error = %error.chain(),
-                    "footer does not match its reference, it is fetched once more"
+                    "footer does not match its reference, rereading"
                 );
                 self.open_once(false).await
             }
@@ -405,7 +409,7 @@ impl SegmentReader {
         })
     }
 
-    async fn open_once(&self, from_disk: bool) -> Result<Opened> {
+    async fn open_once(&self, from_disk: bool) -> Result<OpenSegment> {
         let segment = &self.0.segment;
         let (path, place) = (&segment.index.path, segment.footer);
         let cache = &self.0.cache;
@@ -441,7 +445,7 @@ impl SegmentReader {
         let found = (u64::from(footer.rows()), footer.parquet_sums().bytes());
         if expected != found {
             return Err(Error::corrupted(format!(
-                "object `{path}` is not of its segment: expected {} rows and {} bytes of documents, found {} and {}",
+                "object `{path}` does not match its segment: expected {} rows and {} bytes of documents, found {} and {}",
                 expected.0, expected.1, found.0, found.1
             )));
         }
@@ -458,7 +462,7 @@ impl SegmentReader {
             sums: Arc::clone(footer.index_sums().sums()),
         };
         cache.take_blocks(&index, place.offset - ahead.len() as u64, &ahead);
-        Ok(Opened {
+        Ok(OpenSegment {
             footer: Arc::new(footer),
             parquet: Arc::new(parquet),
             index: Arc::new(index),
@@ -479,7 +483,7 @@ pub fn missing(path: &str) -> Error {
     Error::new(
         ErrorKind::Unavailable,
         "object_missing",
-        format!("object `{path}` is not there: it may have been replaced"),
+        format!("object `{path}` is missing: it may have been replaced"),
     )
     .with_detail("object", path)
     .with_retry_after_ms(1_000)

@@ -9,7 +9,7 @@ use arrow::compute::concat;
 use arrow::datatypes::UInt64Type;
 use futures::TryStreamExt;
 
-use super::reader::{Opened, SegmentReader};
+use super::reader::{OpenSegment, SegmentReader};
 use super::warm::PART_BYTES;
 use crate::error::{Error, Result};
 use crate::format::segment::VectorClusters;
@@ -214,12 +214,12 @@ impl SegmentReader {
             .keep_codes(&self.key_of_codes(attr), none, NONE_BYTES);
     }
 
-    async fn section(&self, opened: &Opened, range: Range<u64>) -> Result<Section> {
+    async fn section(&self, opened: &OpenSegment, range: Range<u64>) -> Result<Section> {
         let mut bytes = Vec::with_capacity((range.end - range.start) as usize);
         for start in range.clone().step_by(PART_BYTES as usize) {
             let part = start..range.end.min(start + PART_BYTES);
             let part = std::slice::from_ref(&part);
-            let read = self.index_ranges(opened, part, Admission::PassBy).await?;
+            let read = self.index_ranges(opened, part, Admission::Bypass).await?;
             read.iter().for_each(|part| bytes.extend_from_slice(part));
         }
         Ok(Section {

@@ -18,7 +18,7 @@ const KEPT_PARTS_MAX: usize = 256;
 
 /// The result of evaluating a filter on a segment's indexes.
 #[derive(Debug)]
-pub struct Selected {
+pub struct FilterResult {
     /// A superset of the matching rows.
     pub(super) rows: RowMask,
     /// The residual filter; `None` if `rows` is exact.
@@ -27,7 +27,7 @@ pub struct Selected {
     among: Mutex<Option<(Weak<RowMask>, Arc<RowMask>)>>,
 }
 
-impl Selected {
+impl FilterResult {
     fn new(rows: RowMask, rest: Option<BoundFilter>) -> Self {
         Self {
             rows,
@@ -53,9 +53,9 @@ impl Selected {
 }
 
 /// A filter cache entry.
-struct Kept {
+struct CachedFilter {
     filter: BoundFilter,
-    selected: Arc<Selected>,
+    selected: Arc<FilterResult>,
 }
 
 /// Hashes formatted output.
@@ -72,23 +72,27 @@ impl SegmentReader {
     /// Evaluates as much of a filter as the indexes cover, and caches the result.
     ///
     /// Errors: as `footer` and from the cache; `Corrupted` naming the object if an index is malformed. Cancel safe.
-    pub async fn select(&self, filter: &BoundFilter, purpose: &Purpose) -> Result<Arc<Selected>> {
+    pub async fn select(
+        &self,
+        filter: &BoundFilter,
+        purpose: &Purpose,
+    ) -> Result<Arc<FilterResult>> {
         let key = match filter.parts() <= KEPT_PARTS_MAX {
             true => self.key_of(filter),
             false => {
-                return Box::pin(self.select_anew(filter, purpose))
+                return Box::pin(self.select_uncached(filter, purpose))
                     .await
                     .map(Arc::new);
             }
         };
         let cache = self.cache();
-        if let Some(kept) = cache.selected::<Kept>(&key)
+        if let Some(kept) = cache.selected::<CachedFilter>(&key)
             && kept.filter == *filter
         {
             return Ok(Arc::clone(&kept.selected));
         }
-        let selected = Arc::new(Box::pin(self.select_anew(filter, purpose)).await?);
-        let kept = Kept {
+        let selected = Arc::new(Box::pin(self.select_uncached(filter, purpose)).await?);
+        let kept = CachedFilter {
             filter: filter.clone(),
             selected: Arc::clone(&selected),
         };
@@ -106,7 +110,11 @@ impl SegmentReader {
         format!("{}?{:032x}", self.segment().index.path, hash.0.digest128())
     }
 
-    async fn select_anew(&self, filter: &BoundFilter, purpose: &Purpose) -> Result<Selected> {
+    async fn select_uncached(
+        &self,
+        filter: &BoundFilter,
+        purpose: &Purpose,
+    ) -> Result<FilterResult> {
         let footer = self.footer().await?;
         let n_rows = footer.rows() as usize;
         let mut known = self.rows_of_ids(&footer, ids::leaves(filter)).await?;
@@ -129,23 +137,23 @@ impl SegmentReader {
             None => RowMask::all(n_rows),
             Some(selection) => self.run_rounds(selection, purpose).await?,
         };
-        Ok(Selected::new(rows, rest))
+        Ok(FilterResult::new(rows, rest))
     }
 
     /// Runs index work to completion, round by round.
     ///
     /// Errors: as `footer` and from the cache; from the work, naming the object. Cancel safe.
-    pub async fn run_rounds<W>(&self, mut work: W, purpose: &Purpose) -> Result<W::Found>
+    pub async fn run_rounds<W>(&self, mut work: W, purpose: &Purpose) -> Result<W::Output>
     where
         W: Work + Send + 'static,
-        W::Found: Send + 'static,
+        W::Output: Send + 'static,
     {
         let mut pages = Pages::new();
         // The first round only requests ranges.
         let mut n_bytes = 0;
         loop {
             let round = move || {
-                let found = work.go_on(&mut pages)?;
+                let found = work.resume(&mut pages)?;
                 let wanted = pages.end_round();
                 Ok::<_, Error>((work, pages, found, wanted))
             };
@@ -157,7 +165,9 @@ impl SegmentReader {
                 return Ok(found);
             }
             if wanted.is_empty() {
-                return Err(Error::internal("work over an index waits for nothing"));
+                return Err(Error::internal(
+                    "index work stalled without requesting any bytes",
+                ));
             }
             let blocks = self.index_blocks(&wanted, purpose).await?;
             n_bytes += blocks.values().map(|block| block.len() as u64).sum::<u64>();

@@ -18,8 +18,8 @@ use crate::rows::{self, RowsBuilder};
 use crate::runtime::ComputePool;
 use crate::store::Bucket;
 use crate::store::cache::{BlockCache, CacheLimits, Purpose, ScanShare};
-use crate::store::count::Counting;
-use crate::store::fault::{FaultRates, Faulty, ReadFault};
+use crate::store::count::CountingLayer;
+use crate::store::fault::{FaultLayer, FaultRates, ReadFault};
 use crate::store::object::ObjectBucket;
 use crate::telemetry::Metrics;
 use crate::types::{
@@ -66,8 +66,8 @@ fn cache_of(bucket: Arc<dyn Bucket>, limits: CacheLimits) -> Arc<BlockCache> {
 }
 
 struct Setup {
-    faulty: Arc<Faulty>,
-    counting: Arc<Counting>,
+    faulty: Arc<FaultLayer>,
+    counting: Arc<CountingLayer>,
     segment: Arc<Segment>,
     schema: NamespaceSchema,
     rows: RecordBatch,
@@ -119,8 +119,8 @@ impl Setup {
         let rows = builder.finish().expect("a legal batch").1;
         let bucket: Arc<dyn Bucket> = Arc::new(ObjectBucket::memory());
         let segment = store(&*bucket, 0, std::slice::from_ref(&rows), &schema).await;
-        let faulty = Arc::new(Faulty::new(bucket, FaultRates::default(), 1));
-        let counting = Arc::new(Counting::new(Arc::clone(&faulty) as Arc<dyn Bucket>));
+        let faulty = Arc::new(FaultLayer::new(bucket, FaultRates::default(), 1));
+        let counting = Arc::new(CountingLayer::new(Arc::clone(&faulty) as Arc<dyn Bucket>));
         Self {
             faulty,
             counting,

@@ -34,10 +34,10 @@ pub struct TextQuery<'a> {
 }
 
 /// Whether the segment's text index can evaluate a token leaf.
-pub fn is_of_tokens(segment: &Segment, leaf: &BoundFilter) -> bool {
+pub fn is_indexed_token_leaf(segment: &Segment, leaf: &BoundFilter) -> bool {
     match leaf {
         BoundFilter::Tokens { attr, test } => {
-            test.is_of_sets() && segment.serves_text(*attr, &test.analysis)
+            test.ignores_positions() && segment.serves_text(*attr, &test.analysis)
         }
         _ => false,
     }
@@ -53,14 +53,16 @@ fn leaves(segment: &Segment, filter: &BoundFilter) -> Vec<BoundFilter> {
                     .for_each(|child| collect(segment, child, into));
             }
             BoundFilter::Not(child) => collect(segment, child, into),
-            BoundFilter::Tokens { attr, test } if !test.is_of_sets() => {
+            BoundFilter::Tokens { attr, test } if !test.ignores_positions() => {
                 let each = BoundFilter::Tokens {
                     attr: *attr,
                     test: Arc::new(test.each()),
                 };
                 collect(segment, &each, into);
             }
-            leaf if is_of_tokens(segment, leaf) && !into.contains(leaf) => into.push(leaf.clone()),
+            leaf if is_indexed_token_leaf(segment, leaf) && !into.contains(leaf) => {
+                into.push(leaf.clone())
+            }
             _ => {}
         }
     }
@@ -165,7 +167,7 @@ impl SegmentReader {
                 prefix: test.asked.prefix.as_ref().map(|(_, prefix)| &**prefix),
             };
             let postings = self.postings(query).await?;
-            let each = test.wants_each();
+            let each = test.requires_all();
             let n_rows = footer.rows() as usize;
             let matching = move || match postings.has_text() {
                 true => postings.matching(each),

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::stream::{self, BoxStream, StreamExt};
 
-use super::reader::{Opened, SegmentReader};
+use super::reader::{OpenSegment, SegmentReader};
 use crate::error::{Error, Result};
 use crate::filter::RowMask;
 use crate::format::segment::{Footer, VectorPage, VectorPages};
@@ -93,7 +93,7 @@ impl RowVectors {
 }
 
 /// The file ranges of rows' vectors, omitting rows without one.
-struct RowPlaces {
+struct VectorRanges {
     element: VectorElement,
     rows: Vec<u32>,
     /// In the Parquet file.
@@ -102,7 +102,7 @@ struct RowPlaces {
     checks: Vec<Range<u64>>,
 }
 
-impl RowPlaces {
+impl VectorRanges {
     fn of(footer: &Footer, attr: AttrId, rows: &[u32]) -> Self {
         let pages = footer.vector_pages(attr);
         let mut found = Self {
@@ -137,7 +137,7 @@ impl SegmentReader {
     /// Errors: as `vectors`, naming the index file if their checksums are unreadable. Cancel safe.
     pub async fn row_vectors(&self, attr: AttrId, rows: &[u32]) -> Result<RowVectors> {
         let opened = self.opened().await?;
-        let found = RowPlaces::of(&opened.footer, attr, rows);
+        let found = VectorRanges::of(&opened.footer, attr, rows);
         let sums = |absent: Vec<usize>| {
             let checks = absent.into_iter().map(|at| found.checks[at].clone());
             let (reader, opened, checks) = (self, &opened, checks.collect::<Vec<_>>());
@@ -155,7 +155,7 @@ impl SegmentReader {
     /// Like `row_vectors`, but reads the enclosing blocks, whose checksums are in the footer.
     pub async fn row_vectors_by_blocks(&self, attr: AttrId, rows: &[u32]) -> Result<RowVectors> {
         let opened = self.opened().await?;
-        let found = RowPlaces::of(&opened.footer, attr, rows);
+        let found = VectorRanges::of(&opened.footer, attr, rows);
         let vectors = self.parquet_pieces(&opened, &found.ranges).await?;
         Ok(found.with(vectors))
     }
@@ -209,7 +209,7 @@ impl SegmentReader {
 
     async fn vector_window<T, F>(
         &self,
-        opened: &Opened,
+        opened: &OpenSegment,
         (attr, element): (AttrId, VectorElement),
         pages: Vec<VectorPage>,
         purpose: &Purpose,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures::stream::{self, StreamExt, TryStreamExt};
 
-use super::reader::{Opened, SegmentReader};
+use super::reader::{OpenSegment, SegmentReader};
 use crate::error::Result;
 use crate::store::cache::{Admission, CachedFile};
 
@@ -23,7 +23,7 @@ pub enum SegmentFile {
     Documents,
 }
 
-impl Opened {
+impl OpenSegment {
     fn file(&self, file: SegmentFile) -> &Arc<CachedFile> {
         match file {
             SegmentFile::Index => &self.index,

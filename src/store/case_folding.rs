@@ -8,17 +8,17 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::object::ObjectBucket;
-use super::{Bucket, CreateOutcome, GetOutcome, Listed, StoreError, StoreKind, key};
+use super::{Bucket, CreateOutcome, GetOutcome, ListEntry, StoreError, StoreKind, key};
 
 /// An in-memory bucket in which files and directories keep the case of their first use.
 #[derive(Debug)]
-pub(crate) struct CaseFolding {
+pub(crate) struct CaseInsensitiveBucket {
     inner: ObjectBucket,
     kind: StoreKind,
     spellings: Mutex<BTreeMap<String, String>>,
 }
 
-impl CaseFolding {
+impl CaseInsensitiveBucket {
     pub(crate) fn new(kind: StoreKind) -> Self {
         Self {
             inner: ObjectBucket::memory(),
@@ -41,7 +41,7 @@ impl CaseFolding {
 }
 
 #[async_trait]
-impl Bucket for CaseFolding {
+impl Bucket for CaseInsensitiveBucket {
     async fn create(&self, key: &str, bytes: Bytes) -> Result<CreateOutcome, StoreError> {
         self.inner.create(&self.stored(key), bytes).await
     }
@@ -63,7 +63,7 @@ impl Bucket for CaseFolding {
         prefix: &str,
         after: Option<&str>,
         limit: Option<usize>,
-    ) -> Result<Vec<Listed>, StoreError> {
+    ) -> Result<Vec<ListEntry>, StoreError> {
         let (folder, rest) = key::split_prefix(prefix);
         let mut rows = self
             .inner

@@ -1,6 +1,6 @@
 //! Conformance checks that a store must pass before its first use.
 //!
-//! Each check is a function in [`LAWS`]; `check` runs them under a scratch prefix, then cleans up.
+//! Each check is a function in [`CHECKS`]; `check` runs them under a scratch prefix, then cleans up.
 
 use std::fmt;
 
@@ -23,7 +23,7 @@ const LISTED: usize = 24;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Violation {
     /// The name of the check.
-    pub law: &'static str,
+    pub check_name: &'static str,
     /// The required behaviour.
     pub expected: String,
     /// The observed behaviour.
@@ -36,8 +36,8 @@ impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "the store breaks the law `{}`: expected {}, found {}",
-            self.law, self.expected, self.found
+            "the store failed conformance check `{}`: expected {}, found {}",
+            self.check_name, self.expected, self.found
         )
     }
 }
@@ -48,10 +48,10 @@ impl std::error::Error for Violation {}
 pub const PROBE_BYTES: usize = 1 << 20;
 
 /// A conformance check, run under its own prefix.
-type Law = for<'a> fn(Scratch<'a>) -> BoxFuture<'a, Result<(), Violation>>;
+type Check = for<'a> fn(Scratch<'a>) -> BoxFuture<'a, Result<(), Violation>>;
 
 /// All checks, in execution order.
-pub const LAWS: [(&str, Law); 11] = [
+pub const CHECKS: [(&str, Check); 11] = [
     ("create_twice", |scratch| Box::pin(create_twice(scratch))),
     ("create_race", |scratch| Box::pin(create_race(scratch))),
     ("get_after_create", |scratch| {
@@ -95,19 +95,19 @@ async fn check_once(bucket: &dyn Bucket, entropy: &dyn Entropy) -> Result<(), Vi
     let swept = sweep(bucket, &prefix).await;
     verdict?;
     swept.map_err(|error| Violation {
-        law: "scratch_removed",
+        check_name: "scratch_removed",
         expected: "the scratch objects to be deleted".to_owned(),
         found: error.to_string(),
-        lost: error.may_pass(),
+        lost: error.is_transient(),
     })
 }
 
 async fn check_under(bucket: &dyn Bucket, prefix: &str) -> Result<(), Violation> {
-    for (law, run) in LAWS {
+    for (check_name, run) in CHECKS {
         let scratch = Scratch {
             bucket,
-            law,
-            prefix: format!("{prefix}{law}/"),
+            check_name,
+            prefix: format!("{prefix}{check_name}/"),
         };
         run(scratch).await?;
     }
@@ -124,7 +124,7 @@ async fn sweep(bucket: &dyn Bucket, prefix: &str) -> Result<(), StoreError> {
 /// The scratch area of a check.
 pub struct Scratch<'a> {
     bucket: &'a dyn Bucket,
-    law: &'static str,
+    check_name: &'static str,
     /// Ends in `/`; initially holds no objects.
     prefix: String,
 }
@@ -149,7 +149,7 @@ impl Scratch<'_> {
 
     fn broken(&self, expected: &str, found: String) -> Violation {
         Violation {
-            law: self.law,
+            check_name: self.check_name,
             expected: expected.to_owned(),
             found: found.chars().take(2_000).collect(),
             lost: false,
@@ -158,8 +158,8 @@ impl Scratch<'_> {
 
     fn answered<T>(&self, answer: Result<T, StoreError>) -> Result<T, Violation> {
         answer.map_err(|error| Violation {
-            lost: error.may_pass(),
-            ..self.broken("an answer", error.to_string())
+            lost: error.is_transient(),
+            ..self.broken("a response", error.to_string())
         })
     }
 
@@ -286,7 +286,7 @@ async fn judge_race(
         let legal = held
             .as_ref()
             .is_none_or(|held| unknown.iter().any(|racer| bodies[*racer] == held));
-        return scratch.expect(legal, "bytes of a racer whose answer got lost", held);
+        return scratch.expect(legal, "bytes of a racer whose response was lost", held);
     };
     scratch
         .must_hold(name, &bodies[*winner], "the bytes of the winner")
@@ -436,7 +436,7 @@ async fn delete_missing(scratch: Scratch<'_>) -> Result<(), Violation> {
     for name in ["never", "no/such/folder"] {
         let deleted = scratch.bucket.delete(&scratch.key(name)).await;
         let found = deleted.as_ref().err().map(ToString::to_string);
-        scratch.expect(deleted.is_ok(), "deleting a missing key to be done", found)?;
+        scratch.expect(deleted.is_ok(), "deleting a missing key to succeed", found)?;
     }
     Ok(())
 }

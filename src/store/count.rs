@@ -3,7 +3,7 @@
 //! A request that starts after another has finished may depend on it, so it belongs to a later wave. A query's wave
 //! count is its minimum number of sequential round trips.
 //!
-//! The per-request counter is task-local: `RequestCounter::scope` wraps the request's future, and every `Counting`
+//! The per-request counter is task-local: `RequestCounter::scope` wraps the request's future, and every `CountingLayer`
 //! bucket used inside also adds to that counter. Spawned tasks must be wrapped again, using `RequestCounter::current`.
 
 use std::ops::{Range, Sub};
@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use async_trait::async_trait;
 use bytes::Bytes;
 
-use super::{Attempts, Bucket, CreateOutcome, GetOutcome, Listed, StoreError, StoreKind};
+use super::{Attempts, Bucket, CreateOutcome, GetOutcome, ListEntry, StoreError, StoreKind};
 
 /// Request and byte counts. Subtract two snapshots for a delta.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -149,12 +149,12 @@ fn found(cell: impl Fn(&Cells) -> &AtomicU64, n_bytes: usize) {
 
 /// A bucket layer that counts requests.
 #[derive(Debug, Clone)]
-pub struct Counting {
+pub struct CountingLayer {
     inner: Arc<dyn Bucket>,
     total: RequestCounter,
 }
 
-impl Counting {
+impl CountingLayer {
     /// Wraps a bucket.
     pub fn new(inner: Arc<dyn Bucket>) -> Self {
         Self {
@@ -191,7 +191,7 @@ impl Counting {
 }
 
 #[async_trait]
-impl Bucket for Counting {
+impl Bucket for CountingLayer {
     async fn create(&self, key: &str, bytes: Bytes) -> Result<CreateOutcome, StoreError> {
         self.add(|cells| &cells.create, 1);
         self.add(|cells| &cells.written_bytes, bytes.len() as u64);
@@ -221,7 +221,7 @@ impl Bucket for Counting {
         prefix: &str,
         start_after: Option<&str>,
         limit: Option<usize>,
-    ) -> Result<Vec<Listed>, StoreError> {
+    ) -> Result<Vec<ListEntry>, StoreError> {
         self.add(|cells| &cells.list, 1);
         self.ask(self.inner.list(prefix, start_after, limit)).await
     }
@@ -231,8 +231,8 @@ impl Bucket for Counting {
         self.ask(self.inner.delete(key)).await
     }
 
-    async fn let_go(&self, key: &str) {
-        self.inner.let_go(key).await;
+    async fn evict_hint(&self, key: &str) {
+        self.inner.evict_hint(key).await;
     }
 
     async fn back_off(&self, attempts: &mut Attempts, retry_after_ms: Option<u64>) -> bool {

@@ -9,12 +9,12 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use super::{Bucket, CreateOutcome, Fetched, GetOutcome, Listed, StoreError, StoreKind};
+use super::{Bucket, CreateOutcome, GetOutcome, ListEntry, ObjectData, StoreError, StoreKind};
 use crate::types::Timestamp;
 
 /// A bucket that dates every response.
 #[derive(Debug)]
-pub(crate) struct Dated {
+pub(crate) struct DatedBucket {
     inner: Arc<dyn Bucket>,
     now_ms: AtomicI64,
     kind: StoreKind,
@@ -23,7 +23,7 @@ pub(crate) struct Dated {
     written: Mutex<BTreeMap<String, Timestamp>>,
 }
 
-impl Dated {
+impl DatedBucket {
     /// Wraps a bucket, with its clock stopped at `now_ms`.
     pub(crate) fn new(inner: Arc<dyn Bucket>, kind: StoreKind, now_ms: i64) -> Self {
         Self {
@@ -57,8 +57,8 @@ impl Dated {
     fn stamp(&self, outcome: GetOutcome) -> GetOutcome {
         let store_date = self.date();
         match outcome {
-            GetOutcome::Found(Fetched { bytes, .. }) => {
-                GetOutcome::Found(Fetched { bytes, store_date })
+            GetOutcome::Found(ObjectData { bytes, .. }) => {
+                GetOutcome::Found(ObjectData { bytes, store_date })
             }
             GetOutcome::Missing { .. } => GetOutcome::Missing { store_date },
         }
@@ -66,7 +66,7 @@ impl Dated {
 }
 
 #[async_trait]
-impl Bucket for Dated {
+impl Bucket for DatedBucket {
     async fn create(&self, key: &str, bytes: Bytes) -> Result<CreateOutcome, StoreError> {
         Ok(match self.inner.create(key, bytes).await? {
             CreateOutcome::Created { .. } => {
@@ -98,7 +98,7 @@ impl Bucket for Dated {
         prefix: &str,
         start_after: Option<&str>,
         limit: Option<usize>,
-    ) -> Result<Vec<Listed>, StoreError> {
+    ) -> Result<Vec<ListEntry>, StoreError> {
         let mut listed = self.inner.list(prefix, start_after, limit).await?;
         let written = self.written.lock();
         for object in &mut listed {

@@ -23,7 +23,7 @@ pub enum StoreError {
         reason: String,
     },
     /// The operation may have happened, or may still happen.
-    #[error("store gave no clear answer to {operation} of `{key}`: {reason}")]
+    #[error("store returned no definite response to {operation} of `{key}`: {reason}")]
     Indeterminate {
         /// The operation name.
         operation: &'static str,
@@ -78,7 +78,7 @@ impl StoreError {
     }
 
     /// Whether retrying an idempotent operation may help.
-    pub fn may_pass(&self) -> bool {
+    pub fn is_transient(&self) -> bool {
         match self {
             Self::Determinate { .. } => false,
             Self::Indeterminate { .. } => true,

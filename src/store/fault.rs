@@ -11,7 +11,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
-use super::{Bucket, CreateOutcome, GetOutcome, Listed, StoreError, StoreKind};
+use super::{Bucket, CreateOutcome, GetOutcome, ListEntry, StoreError, StoreKind};
 
 /// Maximum delayed creates, which bounds memory in long runs.
 const LATE_MAX: usize = 1_024;
@@ -83,7 +83,7 @@ pub enum ReadFault {
 
 /// A bucket layer that injects faults.
 #[derive(Debug)]
-pub struct Faulty {
+pub struct FaultLayer {
     inner: Arc<dyn Bucket>,
     rates: FaultRates,
     state: Mutex<State>,
@@ -139,7 +139,7 @@ impl Pause {
     }
 }
 
-impl Faulty {
+impl FaultLayer {
     /// Wraps a bucket; the same seed and operations give the same faults.
     pub fn new(inner: Arc<dyn Bucket>, rates: FaultRates, seed: u64) -> Self {
         Self {
@@ -345,11 +345,11 @@ fn spoil(mut bytes: Bytes, fault: ReadFault) -> Bytes {
 }
 
 fn lost(operation: &'static str, key: &str) -> StoreError {
-    StoreError::indeterminate(operation, key, "injected loss of the answer")
+    StoreError::indeterminate(operation, key, "injected lost response")
 }
 
 #[async_trait]
-impl Bucket for Faulty {
+impl Bucket for FaultLayer {
     async fn create(&self, key: &str, bytes: Bytes) -> Result<CreateOutcome, StoreError> {
         self.stop_at(Point::BeforeCreate, key).await;
         self.maybe_deliver().await;
@@ -395,7 +395,7 @@ impl Bucket for Faulty {
         prefix: &str,
         start_after: Option<&str>,
         limit: Option<usize>,
-    ) -> Result<Vec<Listed>, StoreError> {
+    ) -> Result<Vec<ListEntry>, StoreError> {
         self.stop_at(Point::BeforeList, prefix).await;
         self.maybe_deliver().await;
         self.fail_before("list", prefix)?;

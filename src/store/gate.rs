@@ -8,7 +8,7 @@ use bytes::Bytes;
 use tokio::sync::OnceCell;
 
 use super::conformance::{self, Violation};
-use super::{Attempts, Bucket, CreateOutcome, GetOutcome, Listed, StoreError, StoreKind, probe};
+use super::{Attempts, Bucket, CreateOutcome, GetOutcome, ListEntry, StoreError, StoreKind, probe};
 use crate::types::Entropy;
 
 /// A bucket layer that runs the conformance checks before its first create, and rejects all creates if one fails.
@@ -72,7 +72,7 @@ impl Bucket for Gate {
         prefix: &str,
         start_after: Option<&str>,
         limit: Option<usize>,
-    ) -> Result<Vec<Listed>, StoreError> {
+    ) -> Result<Vec<ListEntry>, StoreError> {
         self.inner.list(prefix, start_after, limit).await
     }
 
@@ -80,8 +80,8 @@ impl Bucket for Gate {
         self.inner.delete(key).await
     }
 
-    async fn let_go(&self, key: &str) {
-        self.inner.let_go(key).await;
+    async fn evict_hint(&self, key: &str) {
+        self.inner.evict_hint(key).await;
     }
 
     async fn back_off(&self, attempts: &mut Attempts, retry_after_ms: Option<u64>) -> bool {

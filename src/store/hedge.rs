@@ -11,18 +11,18 @@ use bytes::Bytes;
 use futures::future::{Either, select};
 use parking_lot::Mutex;
 
-use super::{Bucket, CreateOutcome, GetOutcome, Listed, StoreError, StoreKind};
+use super::{Bucket, CreateOutcome, GetOutcome, ListEntry, StoreError, StoreKind};
 use crate::runtime::clock::within_ms;
 use crate::types::Clock;
 
 /// Latency samples per window.
-const KNOWN_ANSWERS: usize = 128;
+const WINDOW_SAMPLES: usize = 128;
 
 /// Samples above the 95th percentile.
-const SLOW_ONES: usize = KNOWN_ANSWERS / 20;
+const TAIL_SAMPLES: usize = WINDOW_SAMPLES / 20;
 
 /// Reads needed to earn one hedge, which caps the overhead at 2 %.
-const READS_A_HEDGE: u32 = 50;
+const READS_PER_HEDGE: u32 = 50;
 
 /// Maximum accumulated hedges.
 const HEDGES_MAX: u32 = 10;
@@ -32,55 +32,55 @@ const BYTES_MAX: u64 = 1 << 20;
 
 /// A bucket layer that hedges slow range reads.
 #[derive(Debug)]
-pub struct Hedging {
+pub struct HedgeLayer {
     inner: Arc<dyn Bucket>,
     clock: Arc<dyn Clock>,
-    known: Mutex<Known>,
+    window: Mutex<LatencyWindow>,
 }
 
 /// Recent latencies and the hedge budget.
 #[derive(Debug, Default)]
-struct Known {
+struct LatencyWindow {
     /// Ring buffer of latencies, milliseconds.
     times: Vec<u64>,
     next: usize,
     /// The 95th percentile, once the window is full.
-    usual_ms: Option<u64>,
+    p95_ms: Option<u64>,
     /// Unspent hedge budget, in reads.
     reads: u32,
 }
 
-impl Known {
+impl LatencyWindow {
     fn note(&mut self, taken_ms: u64) {
         match self.times.get_mut(self.next) {
             Some(time) => *time = taken_ms,
             None => self.times.push(taken_ms),
         }
-        self.next = (self.next + 1) % KNOWN_ANSWERS;
-        self.reads = (self.reads + 1).min(HEDGES_MAX * READS_A_HEDGE);
+        self.next = (self.next + 1) % WINDOW_SAMPLES;
+        self.reads = (self.reads + 1).min(HEDGES_MAX * READS_PER_HEDGE);
         // Once per window, so the sort is negligible.
         if self.next == 0 {
             let mut times = self.times.clone();
             times.sort_unstable();
-            self.usual_ms = times.iter().rev().nth(SLOW_ONES).copied();
+            self.p95_ms = times.iter().rev().nth(TAIL_SAMPLES).copied();
         }
     }
 
     /// Takes one hedge from the budget; `false` if it is exhausted.
     fn spend(&mut self) -> bool {
-        let rest = self.reads.checked_sub(READS_A_HEDGE);
+        let rest = self.reads.checked_sub(READS_PER_HEDGE);
         self.reads = rest.unwrap_or(self.reads);
         rest.is_some()
     }
 }
 
-impl Hedging {
+impl HedgeLayer {
     /// Wraps a bucket.
     pub fn new(inner: Arc<dyn Bucket>, clock: Arc<dyn Clock>) -> Self {
         Self {
             inner,
             clock,
-            known: Mutex::default(),
+            window: Mutex::default(),
         }
     }
 
@@ -89,16 +89,16 @@ impl Hedging {
         F: Future<Output = Result<GetOutcome, StoreError>> + Send + Unpin,
     {
         let began_ms = self.clock.monotonic_ms();
-        let usual_ms = self.known.lock().usual_ms;
+        let p95_ms = self.window.lock().p95_ms;
         let mut first = ask();
-        let in_time = match usual_ms {
+        let in_time = match p95_ms {
             // Doubled, so that a slight slowdown of the store does not hedge every read.
-            Some(usual_ms) => within_ms(2 * usual_ms.max(1), &mut first).await,
+            Some(p95_ms) => within_ms(2 * p95_ms.max(1), &mut first).await,
             None => Some((&mut first).await),
         };
         let outcome = match in_time {
             Some(outcome) => outcome,
-            None if self.known.lock().spend() => match select(first, ask()).await {
+            None if self.window.lock().spend() => match select(first, ask()).await {
                 Either::Left((Err(_), other)) | Either::Right((Err(_), other)) => other.await,
                 Either::Left((found, _)) | Either::Right((found, _)) => found,
             },
@@ -106,14 +106,14 @@ impl Hedging {
         };
         if outcome.is_ok() {
             let taken_ms = self.clock.monotonic_ms().saturating_sub(began_ms);
-            self.known.lock().note(taken_ms);
+            self.window.lock().note(taken_ms);
         }
         outcome
     }
 }
 
 #[async_trait]
-impl Bucket for Hedging {
+impl Bucket for HedgeLayer {
     async fn create(&self, key: &str, bytes: Bytes) -> Result<CreateOutcome, StoreError> {
         self.inner.create(key, bytes).await
     }
@@ -141,7 +141,7 @@ impl Bucket for Hedging {
         prefix: &str,
         start_after: Option<&str>,
         limit: Option<usize>,
-    ) -> Result<Vec<Listed>, StoreError> {
+    ) -> Result<Vec<ListEntry>, StoreError> {
         self.inner.list(prefix, start_after, limit).await
     }
 
@@ -149,8 +149,8 @@ impl Bucket for Hedging {
         self.inner.delete(key).await
     }
 
-    async fn let_go(&self, key: &str) {
-        self.inner.let_go(key).await;
+    async fn evict_hint(&self, key: &str) {
+        self.inner.evict_hint(key).await;
     }
 
     fn kind(&self) -> StoreKind {

@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use prometheus::{HistogramOpts, HistogramVec, IntCounterVec, Opts, Registry};
 
-use super::{Bucket, CreateOutcome, GetOutcome, Listed, StoreError, StoreKind};
+use super::{Bucket, CreateOutcome, GetOutcome, ListEntry, StoreError, StoreKind};
 use crate::error::{Error, Result};
 use crate::telemetry::Span;
 use crate::types::Clock;
@@ -54,7 +54,7 @@ impl StoreMetrics {
             seconds: HistogramVec::new(
                 HistogramOpts::new(
                     "elacsym_store_request_seconds",
-                    "Time until a store request was answered, by operation.",
+                    "Store request latency, by operation.",
                 )
                 .buckets(SECONDS_BUCKETS.to_vec()),
                 &["operation"],
@@ -76,13 +76,13 @@ fn broken(error: prometheus::Error) -> Error {
 
 /// A bucket layer that records metrics and spans.
 #[derive(Debug, Clone)]
-pub struct Instrumented {
+pub struct TelemetryLayer {
     inner: Arc<dyn Bucket>,
     metrics: StoreMetrics,
     clock: Arc<dyn Clock>,
 }
 
-impl Instrumented {
+impl TelemetryLayer {
     /// Wraps a bucket.
     pub fn new(inner: Arc<dyn Bucket>, metrics: StoreMetrics, clock: Arc<dyn Clock>) -> Self {
         Self {
@@ -157,7 +157,7 @@ fn label<T>(outcome: &Result<T, StoreError>) -> &'static str {
 }
 
 #[async_trait]
-impl Bucket for Instrumented {
+impl Bucket for TelemetryLayer {
     async fn create(&self, key: &str, bytes: Bytes) -> Result<CreateOutcome, StoreError> {
         let n_bytes = bytes.len();
         self.observe(
@@ -197,7 +197,7 @@ impl Bucket for Instrumented {
         prefix: &str,
         start_after: Option<&str>,
         limit: Option<usize>,
-    ) -> Result<Vec<Listed>, StoreError> {
+    ) -> Result<Vec<ListEntry>, StoreError> {
         self.observe(
             "store.list",
             prefix,
@@ -214,8 +214,8 @@ impl Bucket for Instrumented {
         .await
     }
 
-    async fn let_go(&self, key: &str) {
-        self.inner.let_go(key).await;
+    async fn evict_hint(&self, key: &str) {
+        self.inner.evict_hint(key).await;
     }
 
     fn may_ignore_case(&self) -> bool {

@@ -63,10 +63,10 @@ fn fault_of_part(part: &str) -> Option<&'static str> {
         return Some("it has an empty part");
     }
     if part == "." || part == ".." {
-        return Some("`.` and `..` are no parts");
+        return Some("`.` and `..` are not allowed as parts");
     }
     if part.starts_with(TEMP_PREFIX) {
-        return Some("names that start with `~tmp-` belong to the store");
+        return Some("names that start with `~tmp-` are reserved");
     }
     let illegal = |byte: u8| byte.is_ascii_control() || byte == b'\\';
     part.bytes()

@@ -22,7 +22,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use super::{Bucket, CreateOutcome, Fetched, GetOutcome, Listed, StoreError, StoreKind, key};
+use super::{Bucket, CreateOutcome, GetOutcome, ListEntry, ObjectData, StoreError, StoreKind, key};
 use crate::error::{Error, Result};
 use crate::runtime::FailPoint;
 use crate::runtime::failpoint::{self, Arrival};
@@ -34,13 +34,13 @@ mod walk;
 
 pub use mounts::network_file_system;
 use sweep::Sweep;
-pub use sweep::Swept;
+pub use sweep::SweepStats;
 
 /// Maximum directories cached as durable. On overflow the set is cleared, which only costs fsyncs.
 const DURABLE_DIRS_MAX: usize = 65_536;
 /// Largest range read inline, bytes: that takes a few microseconds, against hundreds on another thread. Every strong
 /// read fetches a slot header.
-const READ_AT_ONCE_BYTES: u64 = 128;
+const INLINE_READ_BYTES: u64 = 128;
 /// Maximum attempts to find an unused temporary name.
 const TEMP_TRIES_MAX: u32 = 1_000;
 
@@ -57,12 +57,12 @@ impl LocalBucket {
     /// Errors: `Unavailable` with the OS error.
     #[allow(
         clippy::disallowed_methods,
-        reason = "a tag that differs between processes; nothing durable has it"
+        reason = "a per-process tag that is never persisted"
     )]
     pub async fn open(path: impl AsRef<Path>) -> Result<Self> {
         let path = path.as_ref().to_owned();
         let shown = path.display().to_string();
-        #[allow(clippy::disallowed_methods)] // waits for the disk, does not compute
+        #[allow(clippy::disallowed_methods)] // blocking I/O, not CPU work
         let opened = tokio::task::spawn_blocking(move || open_root(&path)).await;
         let failed = |reason: String| {
             Error::unavailable(format!("cannot use directory `{shown}`: {reason}"))
@@ -88,7 +88,7 @@ impl LocalBucket {
     /// Whether the directory exists. An inaccessible one counts as existing, so that opening it reports the cause.
     pub async fn exists(path: impl AsRef<Path>) -> bool {
         let path = path.as_ref().to_owned();
-        #[allow(clippy::disallowed_methods)] // waits for the disk, does not compute
+        #[allow(clippy::disallowed_methods)] // blocking I/O, not CPU work
         let looked = tokio::task::spawn_blocking(move || path.try_exists()).await;
         !matches!(looked, Ok(Ok(false)))
     }
@@ -98,10 +98,12 @@ impl LocalBucket {
     /// Walks the tree one directory at a time, up to ten million entries. Entries that cannot be read or removed are
     /// counted and skipped. Errors: `Unavailable` if the file used to read the clock cannot be created. Cancel safe:
     /// stops after the current directory.
-    pub async fn sweep(&self) -> Result<Swept> {
+    pub async fn sweep(&self) -> Result<SweepStats> {
         let url = self.url.clone();
         let begin = move |disk: &Disk| {
-            let now = disk.now().map_err(|error| sort("sweep", &url, &error))?;
+            let now = disk
+                .now()
+                .map_err(|error| classify("sweep", &url, &error))?;
             Ok(Sweep::new(&disk.root, now))
         };
         let mut sweep = self.run("sweep", &self.url, begin).await?;
@@ -126,7 +128,7 @@ impl LocalBucket {
         work: impl FnOnce(&Disk) -> Result<T, StoreError> + Send + 'static,
     ) -> Result<T, StoreError> {
         let disk = self.disk.clone();
-        #[allow(clippy::disallowed_methods)] // waits for the disk, does not compute
+        #[allow(clippy::disallowed_methods)] // blocking I/O, not CPU work
         let worked = tokio::task::spawn_blocking(move || work(&disk)).await;
         match worked {
             Ok(outcome) => outcome,
@@ -171,7 +173,7 @@ impl Bucket for LocalBucket {
         // retain some.
         let n_bytes = range.end.saturating_sub(range.start);
         let bytes = Vec::with_capacity(n_bytes.min(limits::CACHE_GET_BYTES_MAX) as usize);
-        if n_bytes <= READ_AT_ONCE_BYTES && self.disk.in_doubt.lock().is_empty() {
+        if n_bytes <= INLINE_READ_BYTES && self.disk.in_doubt.lock().is_empty() {
             return self.disk.read("get_range", key, range, bytes);
         }
         let read = move |disk: &Disk| disk.read("get_range", &name, range, bytes);
@@ -183,14 +185,14 @@ impl Bucket for LocalBucket {
         prefix: &str,
         start_after: Option<&str>,
         limit: Option<usize>,
-    ) -> Result<Vec<Listed>, StoreError> {
+    ) -> Result<Vec<ListEntry>, StoreError> {
         key::check_prefix(prefix)?;
         let prefix = prefix.to_owned();
         let start_after = start_after.map(str::to_owned);
         let shown = prefix.clone();
         self.run("list", &shown, move |disk| {
             walk::list(&disk.root, &prefix, start_after.as_deref(), limit)
-                .map_err(|error| sort("list", &prefix, &error))
+                .map_err(|error| classify("list", &prefix, &error))
         })
         .await
     }
@@ -202,11 +204,11 @@ impl Bucket for LocalBucket {
             .await
     }
 
-    async fn let_go(&self, key: &str) {
+    async fn evict_hint(&self, key: &str) {
         let name = key.to_owned();
         let _ = self
-            .run("let_go", key, move |disk| {
-                disk.let_go(&name);
+            .run("evict_hint", key, move |disk| {
+                disk.evict_hint(&name);
                 Ok(())
             })
             .await;
@@ -278,14 +280,14 @@ impl Disk {
         let (path, folder) = self.place(key);
         let temp = self
             .write_temp(&folder, bytes)
-            .map_err(|error| sort("put", key, &error))?;
+            .map_err(|error| classify("put", key, &error))?;
         let renamed = fs::rename(&temp, &path);
         if renamed.is_err() {
             let _ = fs::remove_file(&temp);
         }
         renamed
             .and_then(|()| sync_dir(&folder))
-            .map_err(|error| sort("put", key, &error))
+            .map_err(|error| classify("put", key, &error))
     }
 
     /// Reads a range into the empty buffer `bytes`.
@@ -296,7 +298,7 @@ impl Disk {
         range: Range<u64>,
         mut bytes: Vec<u8>,
     ) -> Result<GetOutcome, StoreError> {
-        let failed = |error: io::Error| sort(operation, key, &error);
+        let failed = |error: io::Error| classify(operation, key, &error);
         let (path, folder) = self.place(key);
         if self.in_doubt.lock().contains(&folder) {
             let retrying = failpoint::reach(FailPoint::L1);
@@ -310,10 +312,10 @@ impl Disk {
             Err(error) => return Err(failed(error)),
         };
         // Fast path for the slot header that every strong read fetches: one system call. A short read falls through.
-        if range.start == 0 && (1..=READ_AT_ONCE_BYTES).contains(&range.end) {
+        if range.start == 0 && (1..=INLINE_READ_BYTES).contains(&range.end) {
             bytes.resize(range.end as usize, 0);
             if file.read_exact(&mut bytes).is_ok() {
-                return Ok(GetOutcome::Found(Fetched {
+                return Ok(GetOutcome::Found(ObjectData {
                     bytes: bytes.into(),
                     store_date: None,
                 }));
@@ -332,14 +334,14 @@ impl Disk {
             file.seek(SeekFrom::Start(range.start)).map_err(failed)?;
             file.take(wanted).read_to_end(&mut bytes).map_err(failed)?;
         }
-        Ok(GetOutcome::Found(Fetched {
+        Ok(GetOutcome::Found(ObjectData {
             bytes: bytes.into(),
             store_date: None,
         }))
     }
 
     /// Evicts a file from the page cache. Reusing pages is several times faster than faulting in new ones.
-    fn let_go(&self, key: &str) {
+    fn evict_hint(&self, key: &str) {
         #[cfg(target_os = "linux")]
         if let Ok(file) = File::open(self.place(key).0) {
             use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
@@ -355,10 +357,10 @@ impl Disk {
             Ok(()) => {}
             // Sync anyway: another process may have removed it without syncing yet.
             Err(error) if is_missing(&error) => {}
-            Err(error) => return Err(sort("delete", key, &error)),
+            Err(error) => return Err(classify("delete", key, &error)),
         }
         match sync_dir(&folder) {
-            Err(error) if !is_missing(&error) => Err(sort("delete", key, &error)),
+            Err(error) if !is_missing(&error) => Err(classify("delete", key, &error)),
             _ => {
                 self.remove_spent(&folder);
                 Ok(())
@@ -520,7 +522,7 @@ fn certainly_refused(error: &io::Error) -> bool {
     )
 }
 
-fn sort(operation: &'static str, key: &str, error: &io::Error) -> StoreError {
+fn classify(operation: &'static str, key: &str, error: &io::Error) -> StoreError {
     if certainly_refused(error) {
         StoreError::determinate(operation, key, error)
     } else {

@@ -32,20 +32,20 @@ pub mod object;
 pub mod open;
 mod options;
 pub mod probe;
-mod proved;
 mod provider;
 pub mod resolve;
 pub mod retry;
 #[cfg(test)]
 mod tests;
 mod transport;
+mod verified;
 
 pub use error::StoreError;
 pub use open::open;
 pub use options::StoreOptions;
 pub use probe::probe;
-pub use proved::{Proved, read_proved};
-pub use resolve::{Resolved, create_once};
+pub use resolve::{Ownership, create_once};
+pub use verified::{VerifiedRead, read_verified};
 
 /// The outcome of a put-if-absent. A failure that definitely had no effect is an `Err` instead.
 #[derive(Debug)]
@@ -64,7 +64,7 @@ pub enum CreateOutcome {
 
 /// The contents of an object or range.
 #[derive(Debug, Clone)]
-pub struct Fetched {
+pub struct ObjectData {
     /// The requested bytes, truncated at the end of the object.
     pub bytes: Bytes,
     /// The store's clock at the response, if reported.
@@ -75,7 +75,7 @@ pub struct Fetched {
 #[derive(Debug, Clone)]
 pub enum GetOutcome {
     /// The object exists.
-    Found(Fetched),
+    Found(ObjectData),
     /// The object does not exist.
     Missing {
         /// The store's clock at the response, if reported.
@@ -85,7 +85,7 @@ pub enum GetOutcome {
 
 impl GetOutcome {
     /// Returns the object, if it exists.
-    pub fn found(self) -> Option<Fetched> {
+    pub fn found(self) -> Option<ObjectData> {
         match self {
             Self::Found(fetched) => Some(fetched),
             Self::Missing { .. } => None,
@@ -105,7 +105,7 @@ impl GetOutcome {
     /// Maps the object's bytes, if it exists.
     pub fn map_bytes(self, change: impl FnOnce(Bytes) -> Bytes) -> Self {
         match self {
-            Self::Found(fetched) => Self::Found(Fetched {
+            Self::Found(fetched) => Self::Found(ObjectData {
                 bytes: change(fetched.bytes),
                 store_date: fetched.store_date,
             }),
@@ -116,7 +116,7 @@ impl GetOutcome {
 
 /// An entry of a listing.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Listed {
+pub struct ListEntry {
     /// The full key.
     pub key: String,
     /// Object size, bytes.
@@ -163,11 +163,11 @@ pub trait Bucket: Send + Sync + fmt::Debug {
         prefix: &str,
         start_after: Option<&str>,
         limit: Option<usize>,
-    ) -> Result<Vec<Listed>, StoreError>;
+    ) -> Result<Vec<ListEntry>, StoreError>;
     /// Deletes an object. Succeeds if it is missing.
     async fn delete(&self, key: &str) -> Result<(), StoreError>;
     /// Hints that the object will not be read again soon, so the backend may evict it from the page cache. Best effort.
-    async fn let_go(&self, _key: &str) {}
+    async fn evict_hint(&self, _key: &str) {}
     /// Waits before the caller retries a create, at least as long as the store requested; `false` once the retry budget
     /// is spent. A bucket without a retry policy does not wait.
     async fn back_off(&self, _attempts: &mut Attempts, _retry_after_ms: Option<u64>) -> bool {

@@ -21,7 +21,7 @@ use object_store::{
 use super::clients::{Clients, innermost};
 use super::error::NO_PUT_IF_ABSENT;
 use super::transport::Exchange;
-use super::{Bucket, CreateOutcome, Fetched, GetOutcome, Listed, StoreError, StoreKind, key};
+use super::{Bucket, CreateOutcome, GetOutcome, ListEntry, ObjectData, StoreError, StoreKind, key};
 use crate::types::Timestamp;
 
 /// Maximum pages per listing, in case a store returns continuation tokens forever.
@@ -96,7 +96,7 @@ impl ObjectBucket {
             Err(error) => Err(error),
         };
         let found = |bytes| {
-            GetOutcome::Found(Fetched {
+            GetOutcome::Found(ObjectData {
                 bytes,
                 store_date: exchange.date,
             })
@@ -138,7 +138,7 @@ impl ObjectBucket {
         prefix: &str,
         start_after: Option<&str>,
         limit: Option<usize>,
-    ) -> Result<Vec<Listed>, StoreError> {
+    ) -> Result<Vec<ListEntry>, StoreError> {
         let mut full = format!("{}{prefix}", self.root);
         // The Azure client drops a blob whose name equals the prefix, taking it for a directory.
         let is_widened =
@@ -181,7 +181,7 @@ impl ObjectBucket {
         &self,
         prefix: &str,
         start_after: Option<&str>,
-    ) -> Result<Vec<Listed>, StoreError> {
+    ) -> Result<Vec<ListEntry>, StoreError> {
         let failed = |error: ObjectError| StoreError::determinate("list", prefix, error);
         let (folder, _) = key::split_prefix(prefix);
         let folder =
@@ -197,9 +197,9 @@ impl ObjectBucket {
         Ok(rows)
     }
 
-    fn row(&self, meta: ObjectMeta) -> Option<Listed> {
+    fn row(&self, meta: ObjectMeta) -> Option<ListEntry> {
         let key = meta.location.as_ref().strip_prefix(&self.root)?;
-        Some(Listed {
+        Some(ListEntry {
             key: key.to_owned(),
             size_bytes: meta.size,
             last_modified: Timestamp(meta.last_modified.timestamp_millis()),
@@ -269,7 +269,7 @@ impl Bucket for ObjectBucket {
         prefix: &str,
         start_after: Option<&str>,
         limit: Option<usize>,
-    ) -> Result<Vec<Listed>, StoreError> {
+    ) -> Result<Vec<ListEntry>, StoreError> {
         key::check_prefix(prefix)?;
         if limit == Some(0) {
             return Ok(Vec::new());

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::clients::Clients;
-use super::local::{LocalBucket, Swept};
+use super::local::{LocalBucket, SweepStats};
 use super::object::ObjectBucket;
 pub use super::options::StoreOptions;
 use super::provider::{ClientConfig, Provider};
@@ -28,7 +28,7 @@ pub async fn open(url: &str, options: &StoreOptions) -> Result<Arc<dyn Bucket>> 
             "unknown store scheme `{scheme}`: expected file, memory, s3, gs or az, or a path"
         ))
     })?;
-    let place = Place::parse(scheme, rest)?;
+    let place = BucketUrl::parse(scheme, rest)?;
     if provider == Provider::S3 && place.name.ends_with("--x-s3") {
         return Err(bad_url(format!(
             "`{}` is a directory bucket of S3 Express One Zone, which cannot list keys in order: use a general purpose bucket",
@@ -37,7 +37,7 @@ pub async fn open(url: &str, options: &StoreOptions) -> Result<Arc<dyn Bucket>> 
     }
     let config = ClientConfig::new(provider, &place.name, options);
     let endpoint = config.endpoint().ok_or_else(|| {
-        bad_url("the store's endpoint is no URL: expected `https://HOST` in `storage.endpoint`")
+        bad_url("the store's endpoint is not a URL: expected `https://HOST` in `storage.endpoint`")
     })?;
     if endpoint.starts_with("http://") && !options.allow_http {
         return Err(bad_url(format!(
@@ -71,7 +71,7 @@ pub async fn exists(url: &str) -> Result<bool> {
 
 /// Removes temporary files left by crashes in a local directory; `None` for other stores, which have none. Errors: as
 /// [`open`] and [`LocalBucket::sweep`].
-pub async fn sweep(url: &str) -> Result<Option<Swept>> {
+pub async fn sweep(url: &str) -> Result<Option<SweepStats>> {
     let Some(path) = local_path(url)? else {
         return Ok(None);
     };
@@ -108,14 +108,14 @@ fn file_path(rest: &str) -> Result<String> {
 }
 
 /// A bucket name and key prefix.
-struct Place<'a> {
+struct BucketUrl<'a> {
     scheme: &'a str,
     name: String,
     /// Empty or ending in `/`.
     root: String,
 }
 
-impl<'a> Place<'a> {
+impl<'a> BucketUrl<'a> {
     fn parse(scheme: &'a str, rest: &str) -> Result<Self> {
         let (name, prefix) = rest.split_once('/').unwrap_or((rest, ""));
         let legal = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');

@@ -10,7 +10,7 @@ const TRIES_MAX: u32 = 5;
 
 /// The owner of the stored object.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Resolved {
+pub enum Ownership {
     /// The bytes equal ours, even if another writer stored them.
     Ours,
     /// Another writer's bytes.
@@ -23,7 +23,7 @@ pub enum Resolved {
 /// calling again with the same bytes returns `Ours` if it did.
 ///
 /// Errors: `Unavailable` if definitely nothing was written, otherwise `OutcomeUnknown`.
-pub async fn create_once(bucket: &dyn Bucket, key: &str, bytes: Bytes) -> Result<Resolved> {
+pub async fn create_once(bucket: &dyn Bucket, key: &str, bytes: Bytes) -> Result<Ownership> {
     let mut doubt: Option<StoreError> = None;
     let mut attempts = Attempts::default();
     for attempt in 0..TRIES_MAX {
@@ -32,7 +32,7 @@ pub async fn create_once(bucket: &dyn Bucket, key: &str, bytes: Bytes) -> Result
             break;
         }
         match bucket.create(key, bytes.clone()).await {
-            Ok(CreateOutcome::Created { .. }) => return Ok(Resolved::Ours),
+            Ok(CreateOutcome::Created { .. }) => return Ok(Ownership::Ours),
             Ok(CreateOutcome::Exists) => {}
             Ok(CreateOutcome::Unknown(error)) => doubt = Some(error),
             // This attempt was rejected, but an earlier one may still take effect.
@@ -44,21 +44,27 @@ pub async fn create_once(bucket: &dyn Bucket, key: &str, bytes: Bytes) -> Result
             }
         }
         match bucket.get(key).await {
-            Ok(GetOutcome::Found(found)) if found.bytes == bytes => return Ok(Resolved::Ours),
-            Ok(GetOutcome::Found(found)) => return Ok(Resolved::Other(found.bytes)),
+            Ok(GetOutcome::Found(found)) if found.bytes == bytes => return Ok(Ownership::Ours),
+            Ok(GetOutcome::Found(found)) => return Ok(Ownership::Other(found.bytes)),
             // Not there: nothing was written, or not yet. The next create decides.
             Ok(GetOutcome::Missing { .. }) => tokio::task::yield_now().await,
             Err(error) => return Err(outcome_unknown(key, error)),
         }
     }
     let last = doubt.unwrap_or_else(|| {
-        StoreError::indeterminate("create", key, "it exists by one answer and not by the next")
+        StoreError::indeterminate(
+            "create",
+            key,
+            "the create reported an existing object, but a read found none",
+        )
     });
     Err(outcome_unknown(key, last))
 }
 
 fn outcome_unknown(key: &str, cause: StoreError) -> Error {
-    Error::outcome_unknown(format!("nobody knows whether `{key}` was written: {cause}"))
-        .with_retry_after_ms(1_000)
-        .with_source(cause)
+    Error::outcome_unknown(format!(
+        "the outcome of writing `{key}` is unknown: {cause}"
+    ))
+    .with_retry_after_ms(1_000)
+    .with_source(cause)
 }

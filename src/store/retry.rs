@@ -7,16 +7,16 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use async_trait::async_trait;
 use bytes::Bytes;
 
-use super::{Attempts, Bucket, CreateOutcome, GetOutcome, Listed, StoreError, StoreKind};
+use super::{Attempts, Bucket, CreateOutcome, GetOutcome, ListEntry, StoreError, StoreKind};
 use crate::runtime::clock::sleep_ms;
 use crate::types::{Clock, Entropy};
 
 /// Capacity of the retry quota. Once an outage exhausts it, each operation gets a single attempt.
-const CREDIT_TRIES: u32 = 100;
+const QUOTA_RETRIES: u32 = 100;
 
 /// Successes needed to earn one retry, so an overloaded store gets a fifth more requests, not five times as many.
 /// Source: the retry quota of the AWS SDKs, SDKs and Tools Reference Guide, "Retry behavior".
-const SUCCESSES_A_TRY: u32 = 5;
+const SUCCESSES_PER_RETRY: u32 = 5;
 
 /// Retry limits and backoff.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -55,34 +55,34 @@ impl RetryPolicy {
 
 /// A bucket layer that retries idempotent operations after transient failures.
 #[derive(Debug, Clone)]
-pub struct Retrying {
+pub struct RetryLayer {
     inner: Arc<dyn Bucket>,
     policy: RetryPolicy,
     clock: Arc<dyn Clock>,
     entropy: Arc<dyn Entropy>,
-    pub(super) credit: Arc<Credit>,
+    pub(super) credit: Arc<RetryQuota>,
 }
 
 /// The retry quota shared by all operations, counted in successes.
 #[derive(Debug)]
-pub(super) struct Credit(AtomicU32);
+pub(super) struct RetryQuota(AtomicU32);
 
-impl Default for Credit {
+impl Default for RetryQuota {
     fn default() -> Self {
-        Self(AtomicU32::new(CREDIT_TRIES * SUCCESSES_A_TRY))
+        Self(AtomicU32::new(QUOTA_RETRIES * SUCCESSES_PER_RETRY))
     }
 }
 
-impl Credit {
+impl RetryQuota {
     pub(super) fn earn(&self) {
         // The quota is normally full, so this avoids writing to a shared cache line.
-        if self.0.load(Ordering::Relaxed) < CREDIT_TRIES * SUCCESSES_A_TRY {
+        if self.0.load(Ordering::Relaxed) < QUOTA_RETRIES * SUCCESSES_PER_RETRY {
             self.0.fetch_add(1, Ordering::Relaxed);
         }
     }
 
     pub(super) fn spend(&self) -> bool {
-        let spent = |credit: u32| credit.checked_sub(SUCCESSES_A_TRY);
+        let spent = |credit: u32| credit.checked_sub(SUCCESSES_PER_RETRY);
         let paid = self
             .0
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, spent);
@@ -90,7 +90,7 @@ impl Credit {
     }
 }
 
-impl Retrying {
+impl RetryLayer {
     /// Wraps a bucket.
     pub fn new(
         inner: Arc<dyn Bucket>,
@@ -121,7 +121,7 @@ impl Retrying {
         let mut n_failed = 0;
         loop {
             let error = match attempt().await {
-                Err(error) if error.may_pass() => error,
+                Err(error) if error.is_transient() => error,
                 decided => {
                     self.credit.earn();
                     return decided;
@@ -142,7 +142,7 @@ impl Retrying {
 }
 
 #[async_trait]
-impl Bucket for Retrying {
+impl Bucket for RetryLayer {
     async fn create(&self, key: &str, bytes: Bytes) -> Result<CreateOutcome, StoreError> {
         self.inner.create(key, bytes).await
     }
@@ -165,7 +165,7 @@ impl Bucket for Retrying {
         prefix: &str,
         start_after: Option<&str>,
         limit: Option<usize>,
-    ) -> Result<Vec<Listed>, StoreError> {
+    ) -> Result<Vec<ListEntry>, StoreError> {
         self.repeat(|| self.inner.list(prefix, start_after, limit))
             .await
     }
@@ -174,8 +174,8 @@ impl Bucket for Retrying {
         self.repeat(|| self.inner.delete(key)).await
     }
 
-    async fn let_go(&self, key: &str) {
-        self.inner.let_go(key).await;
+    async fn evict_hint(&self, key: &str) {
+        self.inner.evict_hint(key).await;
     }
 
     async fn back_off(&self, attempts: &mut Attempts, retry_after_ms: Option<u64>) -> bool {

@@ -18,7 +18,7 @@ use crate::telemetry::Span;
 use crate::types::Timestamp;
 
 /// Extra timeout per uploaded MiB: enough for 8 Mbit/s.
-const UPLOAD_MS_A_MIB: u64 = 1_000;
+const UPLOAD_MS_PER_MIB: u64 = 1_000;
 /// Maximum size of an error body.
 const ERROR_BYTES_MAX: usize = 64 << 10;
 /// Backoff after a write gets 429 without `Retry-After`: Google Cloud Storage and R2 allow one write per key per second.
@@ -133,7 +133,7 @@ struct Transport {
 
 impl Transport {
     async fn send(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let upload_ms = (request.body().content_length() as u64 * UPLOAD_MS_A_MIB) >> 20;
+        let upload_ms = (request.body().content_length() as u64 * UPLOAD_MS_PER_MIB) >> 20;
         let limit_ms = self.timeout_ms.saturating_add(upload_ms);
         let Some(response) = within_ms(limit_ms, self.inner.execute(request)).await else {
             let reason = format!("no reply within {limit_ms} ms (`storage.request_timeout_ms`)");

@@ -22,12 +22,12 @@ pub fn init(settings: &LogSettings) -> Result<()> {
     let colours = std::io::stderr().is_terminal();
     let subscriber = subscriber(settings, std::io::stderr, colours)?;
     tracing::subscriber::set_global_default(subscriber)
-        .map_err(|error| Error::internal("the log is set up twice").with_source(error))?;
+        .map_err(|error| Error::internal("logging is already initialised").with_source(error))?;
     if let Some(filter) = &settings.rust_log
         && let Err(reason) = parse_rust_log(filter)
     {
         let level = &settings.level;
-        tracing::warn!(%reason, %level, "`RUST_LOG` is ignored: it is no filter");
+        tracing::warn!(%reason, %level, "`RUST_LOG` is ignored: not a valid filter");
     }
     Ok(())
 }
@@ -50,14 +50,20 @@ where
         .with_writer(writer)
         .with_ansi(colours);
     Ok(match settings.format {
-        LogFormat::Text => Box::new(lines.finish().with(seldom())),
-        LogFormat::Json => Box::new(lines.json().flatten_event(true).finish().with(seldom())),
+        LogFormat::Text => Box::new(lines.finish().with(foyer_rate_limit())),
+        LogFormat::Json => Box::new(
+            lines
+                .json()
+                .flatten_event(true)
+                .finish()
+                .with(foyer_rate_limit()),
+        ),
     })
 }
 
 /// Rate-limits foyer's warnings and errors to the 1st, 2nd, 4th, 8th and so on. foyer logs a multi-line message for
 /// every failed read or write, which floods the log on a full disk.
-fn seldom<S: Subscriber>() -> impl Layer<S> {
+fn foyer_rate_limit<S: Subscriber>() -> impl Layer<S> {
     let is_complaint =
         |line: &Metadata<'_>| line.target().starts_with("foyer") && *line.level() <= Level::WARN;
     let n_complaints = AtomicU64::new(0);
@@ -84,7 +90,7 @@ fn parse_rust_log(filter: &str) -> std::result::Result<EnvFilter, String> {
     if let Some((level, word)) = nearly.filter(|(_, word)| !LEVELS.contains(&word.as_str())) {
         return Err(format!("`{word}`: expected `{level}`?"));
     }
-    let parsed = EnvFilter::builder().parse(quieted(filter));
+    let parsed = EnvFilter::builder().parse(silence_foyer(filter));
     parsed.map_err(|error| format!("`{filter}`: {error}"))
 }
 
@@ -92,7 +98,7 @@ fn parse_rust_log(filter: &str) -> std::result::Result<EnvFilter, String> {
 fn parse_filter(level: &str) -> Result<EnvFilter> {
     let refuse = || {
         let message = format!(
-            "`log.level` is no filter: expected error, warn, info, debug, trace, off or a list of \
+            "`log.level` is not a valid filter: expected error, warn, info, debug, trace, off or a list of \
              target=level, found `{level}`"
         );
         Error::new(ErrorKind::InvalidRequest, "invalid_config", message)
@@ -103,12 +109,12 @@ fn parse_filter(level: &str) -> Result<EnvFilter> {
         return Err(refuse());
     }
     EnvFilter::builder()
-        .parse(quieted(level))
+        .parse(silence_foyer(level))
         .map_err(|error| refuse().with_source(error))
 }
 
 /// Silences foyer's open and close messages, unless the filter names foyer explicitly.
-fn quieted(filter: &str) -> String {
+fn silence_foyer(filter: &str) -> String {
     let is_told = |word: &str| {
         ["info", "debug"]
             .iter()

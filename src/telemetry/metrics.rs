@@ -123,23 +123,21 @@ impl HttpMetrics {
         Ok(Self {
             requests: registrar.counters(
                 "elacsym_http_requests_total",
-                "Requests answered, by route pattern, method and status code.",
+                "Completed requests, by route pattern, method and status code.",
                 &["route", "method", "status"],
             )?,
             errors: registrar.counters(
                 "elacsym_errors_total",
-                "Requests answered with an error, by route pattern and type of error.",
+                "Failed requests, by route pattern and error type.",
                 &["route", "type"],
             )?,
             seconds: registrar.histograms(
                 "elacsym_http_request_seconds",
-                "Time from the head of a request until its answer was ready, by route pattern.",
+                "Time from request headers until the response was ready, by route pattern.",
                 &["route"],
             )?,
-            inflight_requests: registrar.gauge(
-                "elacsym_http_inflight_requests",
-                "Requests that have begun and not ended.",
-            )?,
+            inflight_requests: registrar
+                .gauge("elacsym_http_inflight_requests", "Requests in flight.")?,
         })
     }
 
@@ -222,7 +220,7 @@ impl WalMetrics {
             appends,
             append_seconds: registrar.histogram(
                 "elacsym_wal_append_seconds",
-                "Time of a group commit, from its closing to its acknowledgement.",
+                "Group commit latency, from closing the group to acknowledgement.",
                 &SECONDS_BUCKETS,
             )?,
             group_requests: registrar.histogram(
@@ -237,19 +235,19 @@ impl WalMetrics {
             )?,
             lost_slots_total: registrar.counter(
                 "elacsym_wal_lost_slots_total",
-                "Slots that another node took first.",
+                "Slot races lost to another server.",
             )?,
             anchor_failures_total: registrar.counter(
                 "elacsym_wal_anchor_failures_total",
-                "Anchor checks of commits and of reads that did not hold: the namespace was opened again.",
+                "Failed anchor checks of commits and reads; each reopens the namespace.",
             )?,
             unknown_outcomes_total: registrar.counter(
                 "elacsym_wal_unknown_outcomes_total",
-                "Group commits whose requests were answered outcome_unknown.",
+                "Group commits that ended in outcome_unknown.",
             )?,
             divergence_alarms_total: registrar.counter(
                 "elacsym_divergence_alarms_total",
-                "Manifests of one seq with different bytes: never expected, data needs a human.",
+                "Conflicting manifests for the same seq; needs operator attention.",
             )?,
         })
     }
@@ -286,12 +284,10 @@ impl NamespaceMetrics {
             )?,
             tail_bytes: registrar.gauge(
                 "elacsym_tail_bytes",
-                "Bytes of rows that are in no segment yet, over all namespaces.",
+                "Bytes of unflushed rows across all namespaces.",
             )?,
-            tail_rows: registrar.gauge(
-                "elacsym_tail_rows",
-                "Rows that are in no segment yet, over all namespaces.",
-            )?,
+            tail_rows: registrar
+                .gauge("elacsym_tail_rows", "Unflushed rows across all namespaces.")?,
         })
     }
 }
@@ -318,7 +314,7 @@ impl FlushMetrics {
                 .counter("elacsym_flush_rows_total", "Rows moved into segments.")?,
             seconds: registrar.histogram(
                 "elacsym_flush_seconds",
-                "How long flushes took.",
+                "Duration of successful flushes.",
                 &SECONDS_BUCKETS,
             )?,
         })
@@ -343,19 +339,19 @@ impl IndexBuildMetrics {
         Ok(Self {
             failures_total: registrar.counter(
                 "elacsym_index_build_failures_total",
-                "Index builds that failed or came to nothing; queries read the documents instead.",
+                "Failed or discarded index builds; queries scan the documents instead.",
             )?,
             repairs_total: registrar.counter(
                 "elacsym_index_repairs_total",
-                "Index files that could not be read and were built again from the documents.",
+                "Unreadable index files rebuilt from the documents.",
             )?,
             rows_total: registrar.counter(
                 "elacsym_index_build_rows_total",
-                "Rows of segments that got an index built later.",
+                "Rows indexed by builds for existing segments.",
             )?,
             seconds: registrar.histogram(
                 "elacsym_index_build_seconds",
-                "How long building the index of one segment took.",
+                "Duration of successful index builds, per segment.",
                 &SECONDS_BUCKETS,
             )?,
         })
@@ -380,7 +376,7 @@ impl FinderMetrics {
         Ok(Self {
             hints_put_total: registrar.counter(
                 "elacsym_dirty_hints_put_total",
-                "Dirty hints written: they tell other servers of rows in no segment.",
+                "Dirty hints written to announce unflushed rows to other servers.",
             )?,
             hints_damaged_total: registrar.counter(
                 "elacsym_dirty_hints_damaged_total",
@@ -388,11 +384,11 @@ impl FinderMetrics {
             )?,
             flushes_total: registrar.counter(
                 "elacsym_found_flushes_total",
-                "Flushes of namespaces that the finder found due.",
+                "Flushes triggered by the finder.",
             )?,
             failures_total: registrar.counter(
                 "elacsym_finder_failures_total",
-                "Steps of the finder that failed; each is tried again later.",
+                "Failed finder steps, retried later.",
             )?,
         })
     }
@@ -414,15 +410,15 @@ impl DamageMetrics {
         Ok(Self {
             quarantined_objects_total: registrar.counter(
                 "elacsym_quarantined_objects_total",
-                "Objects found damaged or lost: never expected, data needs a human.",
+                "Objects found corrupt or missing; needs operator attention.",
             )?,
             degraded_queries_total: registrar.counter(
                 "elacsym_degraded_queries_total",
-                "Queries answered without segments that could not be read, as they allowed.",
+                "Queries that allowed degraded results and skipped unreadable segments.",
             )?,
             unindexed_queries_total: registrar.counter(
                 "elacsym_damaged_index_queries_total",
-                "Queries answered from documents because an index could not be read.",
+                "Queries that scanned documents because an index was unreadable.",
             )?,
         })
     }

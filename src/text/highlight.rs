@@ -91,7 +91,7 @@ impl Counter<'_> {
 
 /// Options for selecting and reporting fragments.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct HighlightForm {
+pub struct HighlightOptions {
     /// The unit of fragmentation.
     pub by: FragmentBy,
     /// Maximum number of fragments.
@@ -106,12 +106,12 @@ pub struct Fragment {
     /// The fragment's text, trimmed.
     pub text: String,
     /// The offsets, if requested.
-    pub place: Option<FragmentPlace>,
+    pub place: Option<FragmentOffsets>,
 }
 
 /// Offsets of a fragment and its matches.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct FragmentPlace {
+pub struct FragmentOffsets {
     /// The fragment's range in the text.
     pub range: Range<usize>,
     /// Ranges of the matches, also relative to the whole text.
@@ -122,7 +122,7 @@ pub struct FragmentPlace {
 
 /// The terms of one query clause.
 #[derive(Debug, Clone, Copy)]
-pub struct Marked<'a> {
+pub struct HighlightTerms<'a> {
     /// Tokens, ascending.
     pub tokens: &'a [Box<str>],
     /// The prefix term, if any.
@@ -165,12 +165,12 @@ pub fn highlight(
     analysis: &Analysis,
     texts: &[&str],
     is_list: bool,
-    marked: &[Marked<'_>],
-    form: HighlightForm,
+    marked: &[HighlightTerms<'_>],
+    form: HighlightOptions,
     score: impl Fn(&[Vec<u32>], u32) -> f64,
 ) -> Vec<Fragment> {
     let mut analyzer = Analyzer::new(analysis);
-    let mut scored: Vec<(f64, &str, Option<FragmentPlace>)> = Vec::new();
+    let mut scored: Vec<(f64, &str, Option<FragmentOffsets>)> = Vec::new();
     for (element, text) in texts.iter().enumerate() {
         let found = candidates(&mut analyzer, text, marked, form.by);
         let found = found.into_iter().filter(|one| !one.matches.is_empty());
@@ -181,7 +181,7 @@ pub fn highlight(
             count: 0,
         });
         scored.extend(found.map(|one| {
-            let place = counter.as_mut().map(|counter| FragmentPlace {
+            let place = counter.as_mut().map(|counter| FragmentOffsets {
                 range: counter.range(&one.range),
                 matches: one.matches.iter().map(|one| counter.range(one)).collect(),
                 element: is_list.then_some(element),
@@ -203,7 +203,7 @@ pub fn highlight(
 fn candidates(
     analyzer: &mut Analyzer,
     text: &str,
-    marked: &[Marked<'_>],
+    marked: &[HighlightTerms<'_>],
     by: FragmentBy,
 ) -> Vec<Candidate> {
     let none = || {
@@ -325,11 +325,11 @@ mod tests {
             ..Analysis::default()
         };
         let tokens = ["fox".into(), "run".into()];
-        let marked = Marked {
+        let marked = HighlightTerms {
             tokens: &tokens,
             prefix: Some("bi"),
         };
-        let form = HighlightForm {
+        let form = HighlightOptions {
             by,
             limit: 3,
             offsets,

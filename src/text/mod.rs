@@ -16,6 +16,6 @@ mod tests;
 
 pub use analyzer::{Analyzer, Token};
 pub use highlight::{
-    Fragment, FragmentBy, FragmentPlace, HighlightForm, Marked, OffsetUnit, highlight,
+    Fragment, FragmentBy, FragmentOffsets, HighlightOptions, HighlightTerms, OffsetUnit, highlight,
 };
-pub use query::{Asked, NoQuery, parse};
+pub use query::{QueryTokens, TextQueryError, parse};

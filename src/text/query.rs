@@ -7,14 +7,14 @@ use crate::types::{Analysis, Tokenizer, limits};
 
 /// The tokens of a query.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Asked {
+pub struct QueryTokens {
     /// The tokens in order, with positions relative to the first.
     pub tokens: Vec<(usize, Box<str>)>,
     /// The last token, if it is matched as a prefix; not included in `tokens`.
     pub prefix: Option<(usize, Box<str>)>,
 }
 
-impl Asked {
+impl QueryTokens {
     /// Whether the query has neither tokens nor a prefix.
     pub fn is_empty(&self) -> bool {
         self.tokens.is_empty() && self.prefix.is_none()
@@ -37,7 +37,7 @@ impl Asked {
 
 /// The reason an operand is not a valid text query.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum NoQuery {
+pub enum TextQueryError {
     /// Wrong type; holds the expected one.
     Type(&'static str),
     /// Longer than [`limits::TEXT_QUERY_CHARS_MAX`]; holds the length in characters.
@@ -49,18 +49,18 @@ pub fn parse(
     analysis: &Analysis,
     value: &RawValue,
     last_as_prefix: bool,
-) -> Result<Asked, NoQuery> {
+) -> Result<QueryTokens, TextQueryError> {
     let expected = match analysis.tokenizer {
         Tokenizer::PreTokenizedArray => "[]string",
         _ => "string",
     };
     let is_cut = expected == "string" || !matches!(value, RawValue::String(_));
     let texts = texts_of(value).filter(|_| is_cut);
-    let texts = texts.ok_or(NoQuery::Type(expected))?;
+    let texts = texts.ok_or(TextQueryError::Type(expected))?;
     let length = texts.iter().map(|text| text.chars().count()).sum();
     match length <= limits::TEXT_QUERY_CHARS_MAX {
         true => Ok(asked(analysis, &texts, last_as_prefix)),
-        false => Err(NoQuery::Length(length)),
+        false => Err(TextQueryError::Length(length)),
     }
 }
 
@@ -81,7 +81,7 @@ fn text_of(value: &RawValue) -> Option<&str> {
 /// Tokenizes query strings with the analysis used for indexing.
 ///
 /// With `last_as_prefix`, the last word skips stemming and stop word removal; only case and diacritics are folded.
-pub(super) fn asked(analysis: &Analysis, texts: &[&str], last_as_prefix: bool) -> Asked {
+pub(super) fn asked(analysis: &Analysis, texts: &[&str], last_as_prefix: bool) -> QueryTokens {
     let all = |analysis: &Analysis| {
         let mut analyzer = Analyzer::of_query(analysis);
         let mut tokens: Vec<(usize, Box<str>)> = Vec::new();
@@ -119,7 +119,7 @@ pub(super) fn asked(analysis: &Analysis, texts: &[&str], last_as_prefix: bool) -
     let first = tokens.iter().chain(&prefix).map(|(position, _)| *position);
     let first = first.min().unwrap_or(0);
     let from_first = |(position, token)| (position - first, token);
-    Asked {
+    QueryTokens {
         tokens: tokens.into_iter().map(from_first).collect(),
         prefix: prefix.map(from_first),
     }

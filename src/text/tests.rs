@@ -1,7 +1,7 @@
 use icu_normalizer::DecomposingNormalizerBorrowed;
 
 use super::query::asked;
-use super::{Analyzer, Asked};
+use super::{Analyzer, QueryTokens};
 use crate::types::{Analysis, Language, Tokenizer};
 
 fn tokens(analysis: &Analysis, text: &str) -> Vec<String> {
@@ -145,7 +145,7 @@ fn query_keeps_positions_and_takes_its_last_word_as_typed() {
     assert_eq!(plain.tokens, expected);
     assert_eq!(plain.counts(), [("cafe".into(), 1), ("visit".into(), 2)]);
     let prefixed = asked(&analysis, &["visited a cafes"], true);
-    let expected = Asked {
+    let expected = QueryTokens {
         tokens: vec![(0, "visit".into())],
         prefix: Some((2, "cafes".into())),
     };

@@ -180,7 +180,7 @@ impl WriteBatch {
     }
 
     /// Whether the set of affected rows depends on stored documents.
-    pub fn asks_documents(&self) -> bool {
+    pub fn reads_documents(&self) -> bool {
         let conditions = [
             &self.upsert_condition,
             &self.patch_condition,

@@ -238,12 +238,12 @@ impl FullText {
             ..Analysis::default()
         };
         let wrong = if tokenizer == Tokenizer::PreTokenizedArray && self.analysis != plain {
-            "`pre_tokenized_array` takes tokens as they are: no other option of analysis goes with it"
+            "`pre_tokenized_array` takes tokens as they are: it cannot be combined with other analysis options"
         } else if case_sensitive && (stemming || remove_stopwords) {
-            "`case_sensitive` goes with neither `stemming` nor `remove_stopwords`"
+            "`case_sensitive` is compatible with neither `stemming` nor `remove_stopwords`"
         } else if remove_stopwords && !language.has_stopwords() {
             return Err(format!(
-                "`remove_stopwords`: there is no list for {}",
+                "`remove_stopwords`: there is no stop word list for {}",
                 language.name()
             ));
         } else if !(1..=254).contains(&max_token_length) {

@@ -43,7 +43,7 @@ pub const GLOB_DEPTH_MAX: usize = 32;
 /// Maximum number of keys of an `order by` (the public API's limit).
 pub const ORDER_KEYS_MAX: usize = 8;
 /// Maximum number of aggregates in a query (the public API's limit).
-pub const FOLDS_MAX: usize = 8;
+pub const AGGREGATES_MAX: usize = 8;
 /// Maximum number of group-by attributes: every group stores a key for each.
 pub const GROUP_KEYS_MAX: usize = 8;
 /// Maximum total size of the group keys held by one part of a scan: bounds memory for long keys.
@@ -160,9 +160,9 @@ pub const HINTS_READ_MAX: usize = 64;
 /// Maximum number of hinted namespaces that the finder tracks; at the limit it stops reading hints until some are done.
 pub const HINTED_NAMESPACES_MAX: usize = 65_536;
 /// Maximum number of namespaces that a node's finder processes concurrently.
-pub const FOUND_IN_FLIGHT_MAX: usize = 4;
+pub const FINDER_IN_FLIGHT_MAX: usize = 4;
 /// Maximum number of namespaces swept per finder round.
-pub const SWEPT_A_ROUND_MAX: usize = 16;
+pub const SWEPT_PER_ROUND_MAX: usize = 16;
 /// Interval between finder rounds.
 pub const FIND_INTERVAL_MS: u64 = 10_000;
 /// Interval between sweeps over all names.

@@ -8,12 +8,12 @@ pub struct Settings {
     /// The pinning configuration, if any.
     pub pinning: Option<Pinning>,
     /// Merge policy overrides.
-    pub merging: Merging,
+    pub merging: MergeSettings,
 }
 
 /// Per-namespace merge policy overrides; unset fields use the server's configuration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
-pub struct Merging {
+pub struct MergeSettings {
     /// Whether segments are merged automatically.
     pub enabled: Option<bool>,
     /// Number of small segments above which some are merged regardless of size; 2 to 1,000.
@@ -39,12 +39,12 @@ pub struct SettingsChange {
     /// The new `pinning`.
     pub pinning: Option<Option<Pinning>>,
     /// The new `merging`.
-    pub merging: MergingChange,
+    pub merging: MergeSettingsChange,
 }
 
 /// A partial update of merge settings; `Some(None)` reverts a field to the server's configuration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
-pub struct MergingChange {
+pub struct MergeSettingsChange {
     /// The new `enabled`.
     pub enabled: Option<Option<bool>>,
     /// The new `max_segments`.

@@ -3,18 +3,18 @@
 use super::{Proof, ReadSlot, Wal};
 use crate::error::Result;
 use crate::format::{Slot, path};
-use crate::lsm::{Advance, AdvanceEvent, AdvanceStep, Applied, State};
+use crate::lsm::{Advance, AdvanceEvent, AdvanceStep, ApplyOutcome, State};
 use crate::types::WalSeq;
 
 /// The outcome of catching up.
 #[derive(Debug)]
-pub enum Advanced {
+pub enum AdvanceOutcome {
     /// The state was the newest at some moment after the call began, or is the requested one.
     Current {
         /// The state reached.
         state: Box<State>,
         /// The slots applied, each with its outcome.
-        adopted: Vec<(Slot, Applied)>,
+        adopted: Vec<(Slot, ApplyOutcome)>,
         /// The state's freshness proof, renewed if the anchor was checked.
         proof: Proof,
     },
@@ -27,12 +27,12 @@ impl Wal {
     /// applied, one for the first missing slot, and one for the anchor unless the proof is fresh by the store's clock.
     ///
     /// Errors: `Unavailable`; `Corrupted` naming a corrupt slot, which is never skipped. Cancel safe: nothing changes.
-    pub async fn advance(&self, state: State, proof: Proof) -> Result<Advanced> {
+    pub async fn advance(&self, state: State, proof: Proof) -> Result<AdvanceOutcome> {
         self.run(Advance::begin(state), proof).await
     }
 
     /// Like `advance`, but stops at slot `until`.
-    pub async fn advance_until(&self, state: State, until: WalSeq) -> Result<Advanced> {
+    pub async fn advance_until(&self, state: State, until: WalSeq) -> Result<AdvanceOutcome> {
         let advance = Advance::begin_until(state, until);
         self.run(advance, Proof::default()).await
     }
@@ -41,7 +41,7 @@ impl Wal {
         &self,
         (mut advance, mut step): (Advance, AdvanceStep),
         mut proof: Proof,
-    ) -> Result<Advanced> {
+    ) -> Result<AdvanceOutcome> {
         let mut adopted = Vec::new();
         let mut missing_date = None;
         loop {
@@ -70,13 +70,13 @@ impl Wal {
                     }
                 }
                 AdvanceStep::Current => {
-                    return Ok(Advanced::Current {
+                    return Ok(AdvanceOutcome::Current {
                         state: Box::new(advance.into_state()),
                         adopted,
                         proof,
                     });
                 }
-                AdvanceStep::Reopen => return Ok(Advanced::Reopen),
+                AdvanceStep::Reopen => return Ok(AdvanceOutcome::Reopen),
             };
         }
     }

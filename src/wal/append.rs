@@ -10,7 +10,7 @@ use crate::types::Nonce;
 
 /// The outcome of an append.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Appended {
+pub enum AppendStatus {
     /// The entry is slot n+1, durable, and every later strong read sees it.
     Committed(SlotHeader),
     /// Another writer won slot n+1. Unless catching up finds the log truncated, the entry is definitely not
@@ -30,7 +30,7 @@ impl Wal {
         state: &State,
         body: &mut codec::Body,
         proof: &mut Proof,
-    ) -> Result<Appended> {
+    ) -> Result<AppendStatus> {
         let (mut append, mut step) = Append::begin(state, self.nonce());
         let mut facts = SlotHeader {
             seq: state.seq.next(),
@@ -83,7 +83,7 @@ impl Wal {
                         }
                     }
                 }
-                AppendStep::ReadSlot { slot } => self.who_holds(slot, &mut last_failure).await,
+                AppendStep::ReadSlot { slot } => self.read_nonce(slot, &mut last_failure).await,
                 AppendStep::CheckAnchor(anchor) => match self.prove(anchor).await {
                     Ok(true) => {
                         proof.renew(created_date);
@@ -97,10 +97,10 @@ impl Wal {
                 },
                 AppendStep::Committed(nonce) => {
                     facts.nonce = nonce;
-                    return Ok(Appended::Committed(body.hashed(facts)));
+                    return Ok(AppendStatus::Committed(body.hashed(facts)));
                 }
-                AppendStep::Lost => return Ok(Appended::Lost),
-                AppendStep::Reopen => return Ok(Appended::Reopen),
+                AppendStep::Lost => return Ok(AppendStatus::Lost),
+                AppendStep::Reopen => return Ok(AppendStatus::Reopen),
                 AppendStep::GiveUp => return Err(self.unknown(&facts, last_failure)),
             };
             step = append.step(event, self.nonce());
@@ -154,7 +154,7 @@ impl Wal {
         Ok(holds && !failpoint::forces(FailPoint::W4))
     }
 
-    async fn who_holds(
+    async fn read_nonce(
         &self,
         slot: crate::types::SlotName,
         last_failure: &mut Option<String>,
@@ -186,7 +186,7 @@ impl Wal {
             "commit {} of namespace {} may or may not have happened: {}",
             facts.seq,
             self.id,
-            last_failure.unwrap_or_else(|| "the store gave no clear answer".to_owned())
+            last_failure.unwrap_or_else(|| "the store's response was inconclusive".to_owned())
         ))
     }
 }

@@ -13,12 +13,12 @@ use std::sync::Arc;
 use crate::error::{Error, Result};
 use crate::format::{Slot, path, wal as codec};
 use crate::lsm::{Anchor, Link, SlotHeader};
-use crate::store::{Bucket, Proved, StoreKind, read_proved};
+use crate::store::{Bucket, StoreKind, VerifiedRead, read_verified};
 use crate::types::{Clock, Entropy, NamespaceId, SlotName, Timestamp};
 
-pub use advance::Advanced;
-pub use append::Appended;
-pub use probe::Probed;
+pub use advance::AdvanceOutcome;
+pub use append::AppendStatus;
+pub use probe::ProbeOutcome;
 pub use proof::Proof;
 
 /// Options for writing logs.
@@ -108,13 +108,13 @@ impl Wal {
         let key = path::slot(self.id, slot);
         let decode = |bytes| {
             let found = codec::decode(&key, &bytes)?;
-            in_place(&key, slot, &found.header)?;
+            check_location(&key, slot, &found.header)?;
             Ok(Box::new(found))
         };
-        let read = read_proved(&key, || self.bucket.get(&key), decode);
+        let read = read_verified(&key, || self.bucket.get(&key), decode);
         Ok(match read.await? {
-            Proved::Missing { store_date } => ReadSlot::Missing { store_date },
-            Proved::Found(found) => ReadSlot::Found(found),
+            VerifiedRead::Missing { store_date } => ReadSlot::Missing { store_date },
+            VerifiedRead::Found(found) => ReadSlot::Found(found),
         })
     }
 
@@ -133,11 +133,11 @@ impl Wal {
                 let header = 0..codec::HEADER_BYTES as u64;
                 let decode = |bytes: bytes::Bytes| {
                     let head = codec::decode_header(&key, &bytes)?;
-                    in_place(&key, slot, &head)?;
+                    check_location(&key, slot, &head)?;
                     Ok(head.nonce)
                 };
                 let read = || self.bucket.get_range(&key, header.clone());
-                let found = read_proved(&key, read, decode).await?.found();
+                let found = read_verified(&key, read, decode).await?.found();
                 Ok(found == Some(nonce))
             }
             Anchor::NoManifest => {
@@ -150,7 +150,7 @@ impl Wal {
 }
 
 /// Checks the location recorded in a slot's header: an intact slot under the wrong key is corruption too.
-fn in_place(key: &str, slot: SlotName, found: &SlotHeader) -> Result<()> {
+fn check_location(key: &str, slot: SlotName, found: &SlotHeader) -> Result<()> {
     if found.slot == slot {
         return Ok(());
     }

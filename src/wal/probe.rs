@@ -8,7 +8,7 @@ use crate::store::GetOutcome;
 
 /// The outcome of a probe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Probed {
+pub enum ProbeOutcome {
     /// The state was the newest at some moment after the call began.
     Current {
         /// The state's freshness proof, renewed if the anchor was checked.
@@ -23,7 +23,7 @@ impl Wal {
     /// Costs one GET, plus one for the anchor unless the proof is fresh by the store's clock.
     ///
     /// Errors: `Unavailable`; `Corrupted` naming a corrupt block head. Cancel safe: nothing changes.
-    pub async fn probe(&self, probe: Probe, mut proof: Proof) -> Result<Probed> {
+    pub async fn probe(&self, probe: Probe, mut proof: Proof) -> Result<ProbeOutcome> {
         let mut missing_date = None;
         let mut step = probe.begin();
         loop {
@@ -48,8 +48,8 @@ impl Wal {
                         ProbeEvent::AnchorBroken
                     }
                 }
-                ProbeStep::Current => return Ok(Probed::Current { proof }),
-                ProbeStep::Behind => return Ok(Probed::Behind),
+                ProbeStep::Current => return Ok(ProbeOutcome::Current { proof }),
+                ProbeStep::Behind => return Ok(ProbeOutcome::Behind),
             };
             step = probe.step(event);
         }

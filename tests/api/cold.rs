@@ -8,7 +8,7 @@ use elacsym::namespace::{Engine, EngineOptions, World};
 use elacsym::runtime::{ComputePool, SeededEntropy, SystemClock};
 use elacsym::store::Bucket;
 use elacsym::store::cache::{CacheFolder, Disk};
-use elacsym::store::count::Counting;
+use elacsym::store::count::CountingLayer;
 use elacsym::store::object::ObjectBucket;
 use elacsym::telemetry::Metrics;
 use serde_json::json;
@@ -34,7 +34,7 @@ fn server_with(
     wave_ms: u64,
     disk: Option<Arc<dyn Disk>>,
 ) -> Router {
-    let slow = slow::Slow {
+    let slow = slow::SlowBucket {
         inner: Arc::clone(bucket),
         read_ms: wave_ms,
         write_ms: wave_ms,
@@ -44,7 +44,7 @@ fn server_with(
         options.cache_bytes = 256 << 10;
     }
     let world = World {
-        bucket: Arc::new(Counting::new(Arc::new(slow))),
+        bucket: Arc::new(CountingLayer::new(Arc::new(slow))),
         disk,
         clock: Arc::new(SystemClock::new()),
         entropy: Arc::new(SeededEntropy::new(seed)),

@@ -116,9 +116,9 @@ fn files_folders_and_patterns_are_imported_and_wrong_ones_named() {
     for (arguments, part) in [
         (
             &["import", "missing.csv", "-n", "x"][..],
-            "no file is `missing.csv`",
+            "no files match `missing.csv`",
         ),
-        (&["import", "data/notes.md", "-n", "x"], "give --format"),
+        (&["import", "data/notes.md", "-n", "x"], "pass --format"),
         (
             &["import", "data/a.csv", "-n", "x", "--id", "sku"],
             "no column `sku`",

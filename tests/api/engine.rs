@@ -5,7 +5,7 @@ use std::sync::Arc;
 use elacsym::namespace::{Engine, EngineOptions, World};
 use elacsym::runtime::{ComputePool, SeededEntropy, SystemClock};
 use elacsym::store::Bucket;
-use elacsym::store::count::Counting;
+use elacsym::store::count::CountingLayer;
 use elacsym::store::object::ObjectBucket;
 use elacsym::telemetry::Metrics;
 
@@ -14,7 +14,7 @@ use crate::store::Store;
 /// An empty store: a prefix of the one that `ELACSYM_TEST_STORE_URL` names, else in memory.
 pub(crate) async fn store() -> Arc<dyn Bucket> {
     match Store::from_environment() {
-        Some(store) => Arc::new(Counting::new(store.open().await)),
+        Some(store) => Arc::new(CountingLayer::new(store.open().await)),
         None => Arc::new(ObjectBucket::memory()),
     }
 }

@@ -26,9 +26,9 @@ pub(super) async fn ranked(app: &Router, body: Value) -> Vec<(u64, f64)> {
 }
 
 /// A deterministic RNG.
-pub(super) struct Chance(pub(super) u64);
+pub(super) struct Rng(pub(super) u64);
 
-impl Chance {
+impl Rng {
     pub(super) fn below(&mut self, end: u64) -> u64 {
         self.0 = self
             .0
@@ -113,7 +113,7 @@ fn assert_first(found: &[(u64, f64)], expected: &BTreeMap<u64, f64>, limit: usiz
 #[tokio::test]
 async fn scores_are_those_of_the_formula_whatever_was_written_and_wherever_it_lies() {
     let app = app(&[]).await;
-    let mut chance = Chance(7);
+    let mut chance = Rng(7);
     let mut documents: BTreeMap<u64, String> = BTreeMap::new();
     let schema = json!({"x": {"type": "string", "full_text_search": true}, "n": "uint"});
     for round in 0..9_u64 {

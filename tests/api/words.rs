@@ -4,7 +4,7 @@ use axum::Router;
 use serde_json::{Value, json};
 
 use super::app;
-use super::text::{Chance, ask, ranked};
+use super::text::{Rng, ask, ranked};
 
 /// Storage locations: the log, two segments, one segment.
 const PLACES: [&str; 3] = ["the tail", "segments", "a merged segment"];
@@ -263,15 +263,15 @@ async fn attribute_keeps_its_tokenizer_until_another_is_named() {
 }
 
 /// A model of a token filter, as documented.
-struct Question {
+struct TokenFilter {
     operator: &'static str,
     words: Vec<&'static str>,
     /// The last token, if it matches as a prefix.
     begun: Option<&'static str>,
 }
 
-impl Question {
-    fn random(chance: &mut Chance) -> Self {
+impl TokenFilter {
+    fn random(chance: &mut Rng) -> Self {
         const WORDS: [&str; 5] = ["sea", "river", "salt", "seal", "riverbed"];
         const BEGUN: [&str; 5] = ["s", "sea", "river", "riv", "x"];
         const OPERATORS: [&str; 5] = ["Any", "Any", "All", "Sequence", "Sequence"];
@@ -324,7 +324,7 @@ impl Question {
 #[tokio::test]
 async fn filters_on_tokens_answer_by_their_definition_wherever_documents_lie() {
     const WORDS: [&str; 6] = ["sea", "river", "salt", "seal", "riverbed", "boat"];
-    let mut chance = Chance(11);
+    let mut chance = Rng(11);
     let texts: Vec<Vec<Vec<&str>>> = (0..60)
         .map(|_| {
             let mut text = || {
@@ -345,7 +345,7 @@ async fn filters_on_tokens_answer_by_their_definition_wherever_documents_lie() {
         for place in PLACES {
             let app = filled(&rows, &schema, place).await;
             for _ in 0..60 {
-                let question = Question::random(&mut chance);
+                let question = TokenFilter::random(&mut chance);
                 for (attribute, elements) in [("x", 1), ("l", 2)] {
                     let fits = |texts: &[Vec<&str>]| question.fits(&texts[..elements]);
                     let of = |wanted| {

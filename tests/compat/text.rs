@@ -3,7 +3,7 @@
 use arrow::array::RecordBatch;
 use bytes::Bytes;
 use elacsym::format::segment::{Footer, FooterRef, SealedSegment, seal};
-use elacsym::index::{build_text, prove_text};
+use elacsym::index::{build_text, verify_text};
 use elacsym::rows::RowsBuilder;
 use elacsym::types::{
     AttrId, AttributeType, DocId, FullText, IdKind, NamespaceSchema, ScalarType, Value,
@@ -69,7 +69,7 @@ fn sums(batch: &RecordBatch) -> Vec<u64> {
 fn prove(index: &Bytes, place: &FooterRef, sums: &[u64]) -> elacsym::error::Result<()> {
     let footer = Footer::open("idx", place, &index[place.offset as usize..])?;
     let made = footer.text(TITLE).expect("there is a text index");
-    prove_text(made, sums, index)
+    verify_text(made, sums, index)
 }
 
 fn golden() -> (Bytes, FooterRef) {

@@ -8,9 +8,9 @@ use elacsym::format::path::KeyKind;
 use elacsym::format::record::{Genesis, Hint, Marker, NameRecord, StoreRecord};
 use elacsym::format::{Effects, Slot, deletions, path};
 use elacsym::lsm::entry::{Author, ClaimKind, Id16, KeyedRequest, WriteEntry};
-use elacsym::lsm::state::{Block, Life, PinState};
+use elacsym::lsm::state::{Block, Lifecycle, PinState};
 use elacsym::lsm::{
-    BitmapPlace, DeletionUpdate, Deletions, Entry, IndexUpdate, Link, MergeInput, Rotation,
+    BitmapLocation, DeletionUpdate, Deletions, Entry, IndexUpdate, Link, MergeInput, Rotation,
     Segment, SegmentId, SlotHeader, State,
 };
 use elacsym::rows::{RowsBuilder, id_array};
@@ -182,7 +182,7 @@ pub(crate) fn state() -> State {
         },
         created_at: Timestamp(1_767_225_600_000),
         written_at: WRITTEN_AT,
-        life: Life::Live,
+        life: Lifecycle::Live,
         schema: Arc::new(schema()),
         config: [("note".to_owned(), "a \"quoted\" ü".to_owned())].into(),
         flushed_seq: WalSeq(3),
@@ -372,13 +372,13 @@ fn object(path: String, bytes: u64) -> ObjectRef {
     ObjectRef { path, bytes, hash }
 }
 
-fn stored_bitmap() -> BitmapPlace {
+fn stored_bitmap() -> BitmapLocation {
     let key = path::deletions(namespace(), WalSeq(7), 0);
-    BitmapPlace::Stored(object(key, 12_345))
+    BitmapLocation::Stored(object(key, 12_345))
 }
 
-fn inline_bitmap() -> BitmapPlace {
-    BitmapPlace::Inline(deletions::to_text(&bitmap()))
+fn inline_bitmap() -> BitmapLocation {
+    BitmapLocation::Inline(deletions::to_text(&bitmap()))
 }
 
 /// An encoded deletion bitmap.

@@ -55,7 +55,7 @@ def test_store_that_loses_put_if_absent_is_refused_at_the_next_start_by_three_re
 def test_outage_of_writes_stops_a_start_only_where_the_store_was_never_checked(processes, store):
     processes.serve(store.settings | {"ELACSYM_STORAGE__ENDPOINT": f"http://{store.upstream}"}).write(1)
     store.quirk = outage = lambda request: request.is_create and error(503, "SlowDown")
-    assert "takes no writes" in processes.refusal(store.settings)
+    assert "does not accept writes" in processes.refusal(store.settings)
     store.quirk = lambda request: None
     processes.serve(store.settings).stop()
     store.quirk = outage

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tempfile::TempDir;
 
 use crate::client::Client;
-use crate::journal::{Ended, Journal};
+use crate::journal::{Journal, SeriesOutcome};
 use crate::kills::{FLUSHING, StopOnDrop, audit, setting};
 use crate::random::Random;
 use crate::server::{Process, Server, run_with, sleep};
@@ -96,9 +96,9 @@ fn under_load(
         for (journal, server) in journals.iter_mut().zip(servers.iter().cycle()) {
             let client = client(server);
             scope.spawn(move || {
-                while journal.write_keyed(&client, 1) == Ended::Done && !stop.load(Ordering::SeqCst)
-                {
-                }
+                while journal.write_keyed(&client, 1) == SeriesOutcome::Done
+                    && !stop.load(Ordering::SeqCst)
+                {}
             });
         }
         strike(&mut servers[0]);

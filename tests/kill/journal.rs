@@ -41,14 +41,14 @@ impl Change {
 
 /// A write and the `Idempotency-Key` it was sent with.
 #[derive(Debug, Clone)]
-struct Keyed {
+struct KeyedWrite {
     key: String,
     change: Change,
 }
 
 /// The outcome of a series of keyed writes.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Ended {
+pub(crate) enum SeriesOutcome {
     /// All were answered: acknowledged or refused.
     Done,
     /// 503 `outcome_unknown`: the last one may have happened.
@@ -64,7 +64,7 @@ pub(crate) struct Journal {
     acknowledged: Values,
     unanswered: Option<Change>,
     /// The last unanswered keyed write, until it is settled.
-    unsettled: Option<Keyed>,
+    unsettled: Option<KeyedWrite>,
     /// Values are never reused, so a stale one is recognisable.
     next_value: u64,
     random: Random,
@@ -133,7 +133,7 @@ impl Journal {
     }
 
     /// Sends keyed writes until one has an unknown outcome.
-    pub(crate) fn write_keyed(&mut self, client: &Client, writes: u64) -> Ended {
+    pub(crate) fn write_keyed(&mut self, client: &Client, writes: u64) -> SeriesOutcome {
         for _ in 0..writes {
             let change = self.choose_visible();
             // Values are unique, so this key is too.
@@ -156,22 +156,22 @@ impl Journal {
                         self.refused += 1;
                         continue;
                     }
-                    (503, Some("outcome_unknown")) => Ended::Unknown,
+                    (503, Some("outcome_unknown")) => SeriesOutcome::Unknown,
                     _ => panic!("{body}: {} {}", answer.status, answer.body),
                 },
-                Err(_) => Ended::Gone,
+                Err(_) => SeriesOutcome::Gone,
             };
             self.unanswered = Some(change.clone());
-            self.unsettled = Some(Keyed { key, change });
+            self.unsettled = Some(KeyedWrite { key, change });
             return ended;
         }
-        Ended::Done
+        SeriesOutcome::Done
     }
 
     /// Retries the write of unknown outcome with its key, overwrites it, and retries again: it must be applied exactly once,
     /// and the newer values must survive.
     pub(crate) fn settle(&mut self, client: &Client) {
-        let Some(Keyed { key, change }) = self.unsettled.take() else {
+        let Some(KeyedWrite { key, change }) = self.unsettled.take() else {
             return;
         };
         let body = change.body();

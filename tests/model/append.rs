@@ -6,7 +6,7 @@ use elacsym::lsm::{Append, AppendEvent, AppendStep, Entry, State};
 use elacsym::types::Nonce;
 
 use crate::catch_up::begin_advance;
-use crate::node::{Node, Phase, Why};
+use crate::node::{CatchUpReason, Node, Phase};
 use crate::scenario::Mutation;
 use crate::system::{Fault, System};
 use crate::world::{Flight, Slot, World, batch_of, header_after, trim};
@@ -32,10 +32,10 @@ impl System {
                 };
                 match event {
                     AppendEvent::Unknown if self.is(Mutation::MoveOnUnknown) => {
-                        return begin_advance(node, Why::Retry);
+                        return begin_advance(node, CatchUpReason::Retry);
                     }
                     AppendEvent::Exists if self.is(Mutation::ExistsIsLost) => {
-                        return begin_advance(node, Why::Retry);
+                        return begin_advance(node, CatchUpReason::Retry);
                     }
                     AppendEvent::Exists if self.is(Mutation::ExistsIsMine) => {
                         AppendEvent::SlotFound { nonce }
@@ -79,13 +79,13 @@ impl System {
                 if stale || matches!(entry, Entry::Truncate { .. }) {
                     node.truncation = Some(entry);
                 }
-                begin_advance(node, Why::Retry);
+                begin_advance(node, CatchUpReason::Retry);
             }
             AppendStep::Reopen => {
                 let why = if self.is(Mutation::NoLookUp) {
-                    Why::Retry
+                    CatchUpReason::Retry
                 } else {
-                    Why::LookUp(from)
+                    CatchUpReason::LookUp(from)
                 };
                 node.phase = Phase::Open { why, list: false };
             }

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use elacsym::lsm::entry::Id16;
-use elacsym::lsm::state::BatchFate;
+use elacsym::lsm::state::BatchStatus;
 use elacsym::lsm::{Advance, AdvanceEvent, AdvanceStep, Anchor, State};
 use elacsym::types::{SlotName, WalSeq};
 
-use crate::node::{Node, Op, Phase, Why};
+use crate::node::{CatchUpReason, Node, Op, Phase};
 use crate::open::check_reachable;
 use crate::scenario::Mutation;
 use crate::system::System;
@@ -100,8 +100,10 @@ impl System {
                 }
                 // A lost slot says nothing of the batch if it lies in a void block: look it up.
                 let why = match why {
-                    Why::Retry if opened.is_none() && !self.is(Mutation::LostIsAbsent) => {
-                        Why::LookUp(node.state.seq.next())
+                    CatchUpReason::Retry
+                        if opened.is_none() && !self.is(Mutation::LostIsAbsent) =>
+                    {
+                        CatchUpReason::LookUp(node.state.seq.next())
                     }
                     why => why,
                 };
@@ -123,15 +125,15 @@ impl System {
         }
     }
 
-    pub fn caught_up(&self, world: &mut World, node: &mut Node, why: Why) {
+    pub fn caught_up(&self, world: &mut World, node: &mut Node, why: CatchUpReason) {
         match why {
-            Why::Read(must) => {
+            CatchUpReason::Read(must) => {
                 world.check_read(&node.state, &node.rows, must);
                 node.finish();
             }
-            Why::Retry => {}
-            Why::LookUp(from) => self.look_up(world, node, from),
-            Why::Sweep => {
+            CatchUpReason::Retry => {}
+            CatchUpReason::LookUp(from) => self.look_up(world, node, from),
+            CatchUpReason::Sweep => {
                 let ripe = world.floors.iter().filter(|(floor, decided)| {
                     let grace = if self.is(Mutation::NoGrace) || self.is(Mutation::ReadWithoutGrace)
                     {
@@ -154,18 +156,18 @@ impl System {
             return;
         };
         match node.state.find_batch(Id16(u128::from(batch)), from) {
-            BatchFate::Committed(_) => {
+            BatchStatus::Committed(_) => {
                 world.acknowledge(batch);
                 node.finish();
             }
-            BatchFate::Absent => {}
-            BatchFate::Forgotten if self.is(Mutation::ForgottenIsAbsent) => {}
-            BatchFate::Forgotten => node.finish(),
+            BatchStatus::Absent => {}
+            BatchStatus::Forgotten if self.is(Mutation::ForgottenIsAbsent) => {}
+            BatchStatus::Forgotten => node.finish(),
         }
     }
 }
 
-pub fn begin_advance(node: &mut Node, why: Why) {
+pub fn begin_advance(node: &mut Node, why: CatchUpReason) {
     let (machine, next) = Advance::begin(State::clone(&node.state));
     node.phase = advancing(machine, next, node.rows.clone(), why, None);
 }
@@ -174,7 +176,7 @@ pub fn advancing(
     machine: Advance,
     next: AdvanceStep,
     rows: Rows,
-    why: Why,
+    why: CatchUpReason,
     opened: Option<(Anchor, Option<u64>)>,
 ) -> Phase {
     Phase::Advance {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use elacsym::lsm::State;
-use elacsym::lsm::state::Life;
+use elacsym::lsm::state::Lifecycle;
 
 use crate::node::{Node, Phase};
 use crate::scenario::Mutation;
@@ -14,9 +14,9 @@ impl System {
     /// Whether a namespace's remaining objects may be removed.
     pub fn may_remove(&self, state: &State) -> bool {
         match state.life {
-            Life::Live => false,
-            Life::Dropped => self.is(Mutation::LogNotEnded),
-            Life::Reaped => true,
+            Lifecycle::Live => false,
+            Lifecycle::Dropped => self.is(Mutation::LogNotEnded),
+            Lifecycle::Reaped => true,
         }
     }
 

@@ -33,7 +33,7 @@ use system::{Action, System};
 use world::World;
 
 /// The result of an exploration.
-struct Found {
+struct Exploration {
     states: usize,
     seconds: f64,
     violation: Option<String>,
@@ -41,7 +41,7 @@ struct Found {
 }
 
 /// A model of the protocol.
-trait Explored:
+trait ProtocolModel:
     Model<State: Clone + Debug + Hash + PartialEq + Send + Sync, Action: Send + Sync>
 {
     /// The invariant that a world violates, if any.
@@ -51,7 +51,7 @@ trait Explored:
     fn tell(world: &Self::State, action: &Self::Action) -> String;
 }
 
-impl Explored for System {
+impl ProtocolModel for System {
     fn violation(world: &World) -> Option<&'static str> {
         world.violation
     }
@@ -61,7 +61,7 @@ impl Explored for System {
     }
 }
 
-impl Explored for garbage::System {
+impl ProtocolModel for garbage::System {
     fn violation(world: &garbage::World) -> Option<&'static str> {
         world.violation
     }
@@ -71,7 +71,7 @@ impl Explored for garbage::System {
     }
 }
 
-impl Explored for names::System {
+impl ProtocolModel for names::System {
     fn violation(world: &names::World) -> Option<&'static str> {
         world.violation
     }
@@ -81,9 +81,9 @@ impl Explored for names::System {
     }
 }
 
-fn explore<M>(system: M, states: usize, time: Duration) -> Found
+fn explore<M>(system: M, states: usize, time: Duration) -> Exploration
 where
-    M: Explored + Send + Sync + 'static,
+    M: ProtocolModel + Send + Sync + 'static,
     M::Action: Clone + Debug + PartialEq,
 {
     let begun = Instant::now();
@@ -101,7 +101,7 @@ where
         let told = steps.filter_map(|(world, action)| Some(M::tell(&world, &action?)));
         (violation, told.collect::<Vec<String>>())
     });
-    Found {
+    Exploration {
         states: checker.unique_state_count(),
         seconds: begun.elapsed().as_secs_f64(),
         violation: trace
@@ -125,7 +125,7 @@ fn bounds() -> (usize, Duration) {
 }
 
 /// Asserts that unmutated scenarios are safe.
-fn all_are_safe(explored: impl Iterator<Item = (&'static str, Found)>) {
+fn all_are_safe(explored: impl Iterator<Item = (&'static str, Exploration)>) {
     let mut failures = Vec::new();
     let mut completed = 0;
     for (scenario, found) in explored {
@@ -151,7 +151,7 @@ fn all_are_safe(explored: impl Iterator<Item = (&'static str, Found)>) {
 }
 
 /// Asserts that every mutation is caught.
-fn all_are_caught(explored: impl Iterator<Item = (&'static str, String, Found)>) {
+fn all_are_caught(explored: impl Iterator<Item = (&'static str, String, Exploration)>) {
     let mut missed = Vec::new();
     for (scenario, mutation, found) in explored {
         let violation = found

@@ -45,7 +45,7 @@ pub enum Op {
 
 /// The reason for catching up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Why {
+pub enum CatchUpReason {
     /// To serve a read that must contain these batches.
     Read(Batches),
     /// To append again.
@@ -86,7 +86,7 @@ pub enum Phase {
         machine: Advance,
         next: AdvanceStep,
         rows: Rows,
-        why: Why,
+        why: CatchUpReason,
         /// The anchor of the oldest slot read, where the node is opening.
         opened: Option<(Anchor, Option<u64>)>,
         found: u8,
@@ -95,13 +95,13 @@ pub enum Phase {
         missing_at: Option<Timestamp>,
     },
     /// Has to open: from the head, or from the newest manifest of the list.
-    Open { why: Why, list: bool },
+    Open { why: CatchUpReason, list: bool },
     /// Reads the tail below a manifest, from this sequence.
     Tail {
         manifest: Arc<Manifest>,
         at: u64,
         rows: Rows,
-        why: Why,
+        why: CatchUpReason,
         list: bool,
     },
     /// Deletes blocks up to and including this one.

@@ -2,19 +2,19 @@
 
 use std::sync::Arc;
 
-use elacsym::lsm::state::Life;
+use elacsym::lsm::state::Lifecycle;
 use elacsym::lsm::{Advance, Entry, State};
 use elacsym::types::WalSeq;
 use elacsym::wal::Proof;
 
 use crate::catch_up::advancing;
-use crate::node::{Node, Phase, Why};
+use crate::node::{CatchUpReason, Node, Phase};
 use crate::scenario::Mutation;
 use crate::system::System;
 use crate::world::{Manifest, Rows, World, batch_of};
 
 impl System {
-    pub fn open(&self, world: &mut World, node: &mut Node, why: Why, list: bool) {
+    pub fn open(&self, world: &mut World, node: &mut Node, why: CatchUpReason, list: bool) {
         node.proof = Proof::default();
         let head = world.head.clone().filter(|_| !list);
         let list = head.is_none();
@@ -29,7 +29,7 @@ impl System {
             segments: manifest.segments,
             tail: Vec::new(),
         };
-        if manifest.state.life == Life::Reaped {
+        if manifest.state.life == Lifecycle::Reaped {
             // Later entries have no effect, and earlier ones may be deleted.
             node.state = Arc::new(manifest.state.clone());
             node.rows = rows;
@@ -87,7 +87,7 @@ impl System {
 }
 
 /// Continues from a manifest's state, once the rows below it are read.
-fn after_tail(manifest: &Manifest, rows: Rows, why: Why, list: bool) -> Phase {
+fn after_tail(manifest: &Manifest, rows: Rows, why: CatchUpReason, list: bool) -> Phase {
     let oldest = manifest.state.tail_anchor();
     let listed = list.then_some(manifest.state.seq.0);
     let (machine, next) = Advance::begin(manifest.state.clone());

@@ -4,7 +4,7 @@ use elacsym::lsm::{Probe, ProbeEvent, ProbeStep};
 use elacsym::wal::Proof;
 
 use crate::catch_up::begin_advance;
-use crate::node::{Node, Phase, Why};
+use crate::node::{CatchUpReason, Node, Phase};
 use crate::scenario::Mutation;
 use crate::system::System;
 use crate::world::{Batches, World};
@@ -53,7 +53,7 @@ impl System {
                 world.check_read(&node.state, &node.rows, must);
                 node.finish();
             }
-            ProbeStep::Behind => begin_advance(node, Why::Read(must)),
+            ProbeStep::Behind => begin_advance(node, CatchUpReason::Read(must)),
             next => {
                 node.phase = Phase::Probe {
                     machine,

@@ -5,7 +5,7 @@
 use std::mem;
 
 use elacsym::lsm::entry::{ClaimKind, Id16, KeyedRequest, WriteEntry};
-use elacsym::lsm::state::Life;
+use elacsym::lsm::state::Lifecycle;
 use elacsym::lsm::{Anchor, AppendStep, Entry, State};
 use elacsym::types::Timestamp;
 use elacsym::wal::Proof;
@@ -14,7 +14,7 @@ use stateright::{Model, Property};
 use crate::append::begin_append;
 use crate::catch_up::begin_advance;
 use crate::flush::put_manifest;
-use crate::node::{Node, Op, Phase, Why};
+use crate::node::{CatchUpReason, Node, Op, Phase};
 use crate::probe::begin_probe;
 use crate::scenario::{Mutation, Scenario};
 use crate::world::World;
@@ -169,8 +169,8 @@ impl System {
         let Some(op) = node.op() else { return };
         if node.closed || op == Op::ColdRead {
             let why = match op {
-                Op::Read | Op::ColdRead => Why::Read(world.acked),
-                _ => Why::Retry,
+                Op::Read | Op::ColdRead => CatchUpReason::Read(world.acked),
+                _ => CatchUpReason::Retry,
             };
             node.phase = Phase::Open { why, list: false };
             return;
@@ -180,7 +180,7 @@ impl System {
         }
         let life = node.state.life;
         match op {
-            Op::Write { .. } if life != Life::Live => node.finish(),
+            Op::Write { .. } if life != Lifecycle::Live => node.finish(),
             Op::Write { batch, inserts } => {
                 let entry = self.write_entry(&node.state, batch, inserts);
                 begin_append(node, entry);
@@ -229,12 +229,12 @@ impl System {
                 }
                 None => node.finish(),
             },
-            Op::Delete => begin_advance(node, Why::Sweep),
-            Op::Drop if life == Life::Live => begin_append(node, Entry::Drop { batch: DROP }),
-            Op::Undrop if life == Life::Dropped => {
+            Op::Delete => begin_advance(node, CatchUpReason::Sweep),
+            Op::Drop if life == Lifecycle::Live => begin_append(node, Entry::Drop { batch: DROP }),
+            Op::Undrop if life == Lifecycle::Dropped => {
                 begin_append(node, Entry::Undrop { record: None })
             }
-            Op::Reap if life == Life::Dropped && !self.is(Mutation::LogNotEnded) => {
+            Op::Reap if life == Lifecycle::Dropped && !self.is(Mutation::LogNotEnded) => {
                 begin_append(node, Entry::Reap);
             }
             Op::Remove if self.may_remove(&node.state) => node.phase = Phase::Remove,

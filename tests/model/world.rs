@@ -5,8 +5,8 @@ use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use elacsym::lsm::entry::{Id16, SlotHeader};
-use elacsym::lsm::state::Life;
-use elacsym::lsm::{Applied, Entry, State};
+use elacsym::lsm::state::Lifecycle;
+use elacsym::lsm::{ApplyOutcome, Entry, State};
 use elacsym::types::{Nonce, SlotName, Timestamp};
 
 use crate::node::Node;
@@ -34,8 +34,8 @@ impl Rows {
     }
 
     /// Follows an entry that a state has applied.
-    pub fn apply(&mut self, segments: &Segments, seq: u64, entry: &Entry, applied: Applied) {
-        if applied != Applied::Effective {
+    pub fn apply(&mut self, segments: &Segments, seq: u64, entry: &Entry, applied: ApplyOutcome) {
+        if applied != ApplyOutcome::Effective {
             return;
         }
         match entry {
@@ -214,8 +214,8 @@ impl World {
         self.truth.states.push((Arc::new(next), rows));
     }
 
-    fn follow_claims(&mut self, slot: &Slot, applied: Applied) {
-        if applied != Applied::Effective {
+    fn follow_claims(&mut self, slot: &Slot, applied: ApplyOutcome) {
+        if applied != ApplyOutcome::Effective {
             return;
         }
         match &slot.entry {
@@ -250,7 +250,7 @@ impl World {
 
     /// Checks a strong read; a dropped namespace returns no rows.
     pub fn check_read(&mut self, state: &State, rows: &Rows, must: Batches) {
-        if state.life == Life::Live && rows.visible() & must != must {
+        if state.life == Lifecycle::Live && rows.visible() & must != must {
             self.fail("S3 a strong read lacks an acked write");
         }
     }

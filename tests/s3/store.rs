@@ -12,7 +12,7 @@
 use std::sync::Arc;
 
 use elacsym::runtime::{OsEntropy, SystemClock};
-use elacsym::store::retry::{RetryPolicy, Retrying};
+use elacsym::store::retry::{RetryLayer, RetryPolicy};
 use elacsym::store::{Bucket, StoreOptions, open};
 use elacsym::types::Entropy;
 
@@ -78,7 +78,7 @@ impl Store {
             ..StoreOptions::default()
         };
         let bucket = open(&self.url, &options).await.expect("the bucket opens");
-        Arc::new(Retrying::new(
+        Arc::new(RetryLayer::new(
             bucket,
             RetryPolicy::default(),
             Arc::new(SystemClock::new()),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use elacsym::error::{Error, ErrorKind, Result};
-use elacsym::namespace::{Engine, Flushed, IdempotencyKey};
+use elacsym::namespace::{Engine, FlushOutcome, IdempotencyKey};
 use elacsym::query::reply::Reply;
 use elacsym::query::request::Consistency;
 use elacsym::runtime::clock::sleep_ms;
@@ -14,7 +14,7 @@ use elacsym::types::filter::{CompareOp, Filter};
 use parking_lot::Mutex;
 
 use crate::fleet::Fleet;
-use crate::history::{Ack, Change, Heard, History, Operation, Seen, Written};
+use crate::history::{Ack, Change, History, NamespaceRead, Observation, Operation, WrittenValue};
 use crate::node::Node;
 use crate::shape::{batch_of, document_of, name_of, query, show_rows};
 use crate::world::World;
@@ -45,7 +45,7 @@ const PATIENCE_MS: u64 = 90_000;
 #[derive(Debug)]
 pub(crate) struct Records {
     pub(crate) histories: Mutex<[History; 2]>,
-    last_value: Mutex<Written>,
+    last_value: Mutex<WrittenValue>,
     /// Whether the store may truncate responses, which permits corruption errors.
     cuts: bool,
 }
@@ -63,7 +63,7 @@ impl Records {
         self.cuts
     }
 
-    fn next_value(&self) -> Written {
+    fn next_value(&self) -> WrittenValue {
         let mut last = self.last_value.lock();
         *last += 1;
         *last
@@ -72,7 +72,7 @@ impl Records {
 
 /// The reason a call returned no result.
 #[derive(Debug)]
-pub(crate) enum Silence {
+pub(crate) enum CallError {
     /// An error that guarantees nothing changed.
     Refused,
     /// As above, but caused by the namespace's state; holds the error code.
@@ -83,7 +83,7 @@ pub(crate) enum Silence {
     Lost,
 }
 
-pub(crate) type Heeded<T> = std::result::Result<T, Silence>;
+pub(crate) type CallResult<T> = std::result::Result<T, CallError>;
 
 /// A simulated client.
 #[derive(Debug)]
@@ -97,7 +97,7 @@ pub(crate) struct Client {
     /// The newest sequence observed in the kept namespace.
     pub(crate) newest: WalSeq,
     /// The values last observed there.
-    known: BTreeMap<u64, Written>,
+    known: BTreeMap<u64, WrittenValue>,
     /// The only node to call, without timeout; set once faults have stopped.
     only: Option<Arc<Node>>,
 }
@@ -224,13 +224,13 @@ impl Client {
             });
         let sent = self.note(format_args!("{} writes {changes:?}", NAMESPACES[namespace]));
         let mut lost = false;
-        let mut heard = Err(Silence::Lost);
+        let mut heard = Err(CallError::Lost);
         for _ in 0..=REPEATS_MAX {
             let (name, batch) = (name_of(namespace), batch.clone());
             heard = self
                 .call(async move |engine: Engine| engine.write(&name, batch, key).await)
                 .await;
-            lost |= matches!(heard, Err(Silence::Lost));
+            lost |= matches!(heard, Err(CallError::Lost));
             if !lost || heard.is_ok() || key.is_none() {
                 break;
             }
@@ -247,11 +247,11 @@ impl Client {
                         namespace,
                         *document,
                         (sent, u64::MAX),
-                        Heard::Unknown(*change),
+                        Observation::Unknown(*change),
                     );
                 }
             }
-            Err(Silence::NotFound) => self.record_absence(namespace, (sent, answered)),
+            Err(CallError::NotFound) => self.record_absence(namespace, (sent, answered)),
             Err(_) => self.world.count("write refused"),
         }
     }
@@ -272,7 +272,7 @@ impl Client {
         let applied = outcome.rows_upserted.unwrap_or(0) == n_upserts;
         let mut made = Vec::new();
         for (document, change) in changes {
-            let heard = Heard::Done {
+            let heard = Observation::Done {
                 change: *change,
                 applied,
             };
@@ -299,11 +299,17 @@ impl Client {
     /// Records that the namespace, and so every document, was absent at some instant in `span`.
     fn record_absence(&self, namespace: usize, span: (u64, u64)) {
         for document in 0..DOCUMENTS {
-            self.record(namespace, document, span, Heard::Read(None));
+            self.record(namespace, document, span, Observation::Read(None));
         }
     }
 
-    fn record(&self, namespace: usize, document: u64, (sent, answered): (u64, u64), heard: Heard) {
+    fn record(
+        &self,
+        namespace: usize,
+        document: u64,
+        (sent, answered): (u64, u64),
+        heard: Observation,
+    ) {
         let operation = Operation {
             sent,
             answered,
@@ -313,7 +319,7 @@ impl Client {
     }
 
     /// Reads everything once faults have stopped; must succeed.
-    pub(crate) async fn audit(&mut self, namespace: usize) -> Option<BTreeMap<u64, Written>> {
+    pub(crate) async fn audit(&mut self, namespace: usize) -> Option<BTreeMap<u64, WrittenValue>> {
         let n_before = self.records.histories.lock()[namespace].seen.len();
         let heard = self.read_all(namespace, Consistency::Strong).await;
         if !heard {
@@ -353,12 +359,12 @@ impl Client {
             .await;
         self.note(format_args!("heard {heard:?}"));
         match heard {
-            Ok(Flushed::Done(_)) => self.world.count("flush"),
-            Ok(Flushed::Nothing(_)) => self.world.count("nothing to flush"),
-            Err(Silence::NotFound) => {}
+            Ok(FlushOutcome::Done(_)) => self.world.count("flush"),
+            Ok(FlushOutcome::Nothing(_)) => self.world.count("nothing to flush"),
+            Err(CallError::NotFound) => {}
             Err(_) => self.world.count("flush unanswered"),
         }
-        matches!(heard, Ok(_) | Err(Silence::NotFound))
+        matches!(heard, Ok(_) | Err(CallError::NotFound))
     }
 
     /// Checks, once faults have stopped, that the described row count matches a read.
@@ -401,13 +407,18 @@ impl Client {
                 if strong {
                     for document in 0..DOCUMENTS {
                         let found = rows.get(&document).copied();
-                        self.record(namespace, document, (sent, answered), Heard::Read(found));
+                        self.record(
+                            namespace,
+                            document,
+                            (sent, answered),
+                            Observation::Read(found),
+                        );
                     }
                 }
                 self.record_seen(namespace, consistency, sent_ms, &reply, rows);
                 true
             }
-            Err(Silence::NotFound) => {
+            Err(CallError::NotFound) => {
                 if strong {
                     self.record_absence(namespace, (sent, answered));
                 }
@@ -426,7 +437,7 @@ impl Client {
         consistency: Consistency,
         sent_ms: u64,
         reply: &Reply,
-        rows: BTreeMap<u64, Written>,
+        rows: BTreeMap<u64, WrittenValue>,
     ) {
         let as_of = reply.coverage.as_of_seq;
         if namespace == KEPT {
@@ -440,7 +451,7 @@ impl Client {
             } => (Some(max_staleness_seconds * 1_000), WalSeq(0)),
             Consistency::Session { min_seq } => (None, min_seq),
         };
-        let seen = Seen {
+        let seen = NamespaceRead {
             by: self.label.clone(),
             sent_ms,
             as_of,
@@ -466,11 +477,16 @@ impl Client {
         let answered = self.note(format_args!("heard {}", show_rows(&heard)));
         let found = match heard {
             Ok(reply) => self.rows_of(&reply).get(&document).copied(),
-            Err(Silence::NotFound) => None,
+            Err(CallError::NotFound) => None,
             Err(_) => return,
         };
         self.world.count("point read");
-        self.record(namespace, document, (sent, answered), Heard::Read(found));
+        self.record(
+            namespace,
+            document,
+            (sent, answered),
+            Observation::Read(found),
+        );
     }
 
     async fn drop_namespace(&mut self, namespace: usize) {
@@ -489,11 +505,11 @@ impl Client {
                 self.world.count("drop acknowledged");
                 let change = Change::Delete;
                 let applied = true;
-                (answered, Heard::Done { change, applied })
+                (answered, Observation::Done { change, applied })
             }
-            Err(Silence::Lost) => (u64::MAX, Heard::Unknown(Change::Delete)),
-            Err(Silence::NotFound) => (answered, Heard::Read(None)),
-            Err(Silence::Refused | Silence::Said(_)) => return,
+            Err(CallError::Lost) => (u64::MAX, Observation::Unknown(Change::Delete)),
+            Err(CallError::NotFound) => (answered, Observation::Read(None)),
+            Err(CallError::Refused | CallError::Said(_)) => return,
         };
         for document in 0..DOCUMENTS {
             self.record(namespace, document, (sent, answered), heard);
@@ -501,7 +517,10 @@ impl Client {
     }
 
     /// Calls a node; the node may crash, and the client may time out.
-    pub(crate) async fn call<T>(&self, ask: impl AsyncFnOnce(Engine) -> Result<T>) -> Heeded<T> {
+    pub(crate) async fn call<T>(
+        &self,
+        ask: impl AsyncFnOnce(Engine) -> Result<T>,
+    ) -> CallResult<T> {
         if let Some(node) = &self.only {
             let answer = ask(node.engine.clone()).await;
             return answer.map_err(|error| self.heed(node, &error));
@@ -526,13 +545,13 @@ impl Client {
         let engine = node.engine.clone();
         let answer = tokio::select! {
             biased;
-            () = node.gate.dead() => return Err(Silence::Lost),
+            () = node.gate.dead() => return Err(CallError::Lost),
             answer = ask(engine) => answer,
-            () = sleep_ms(patience_ms) => return Err(Silence::Lost),
+            () = sleep_ms(patience_ms) => return Err(CallError::Lost),
         };
         // A stalled node sends its pending response when it resumes.
         if !node.gate.pass_or_dead().await {
-            return Err(Silence::Lost);
+            return Err(CallError::Lost);
         }
         answer.map_err(|error| self.heed(&node, &error))
     }
@@ -549,15 +568,15 @@ impl Client {
         }
     }
 
-    fn heed(&self, node: &Node, error: &Error) -> Silence {
+    fn heed(&self, node: &Node, error: &Error) -> CallError {
         self.note(format_args!("{} says {}", node.label, error.chain()));
         let allowed = match error.kind() {
-            ErrorKind::NotFound => return Silence::NotFound,
-            ErrorKind::OutcomeUnknown => return Silence::Lost,
+            ErrorKind::NotFound => return CallError::NotFound,
+            ErrorKind::OutcomeUnknown => return CallError::Lost,
             ErrorKind::InvalidRequest | ErrorKind::Gone | ErrorKind::Conflict
                 if SAYINGS.contains(&error.code()) =>
             {
-                return Silence::Said(error.code());
+                return CallError::Said(error.code());
             }
             ErrorKind::Unavailable => true,
             ErrorKind::Corrupted => self.records.cuts,
@@ -573,10 +592,10 @@ impl Client {
                 error.chain()
             ));
         }
-        Silence::Refused
+        CallError::Refused
     }
 
-    pub(crate) fn rows_of(&self, reply: &Reply) -> BTreeMap<u64, Written> {
+    pub(crate) fn rows_of(&self, reply: &Reply) -> BTreeMap<u64, WrittenValue> {
         let mut rows = BTreeMap::new();
         for row in &reply.rows {
             match document_of(row) {

@@ -8,7 +8,7 @@ use elacsym::types::document::{AttributeSpec, RawValue, SchemaSpec};
 use elacsym::types::filter::{CompareOp, Filter};
 use elacsym::types::{AttributeType, ScalarType};
 
-use crate::client::{Client, NAMESPACES, Silence};
+use crate::client::{CallError, Client, NAMESPACES};
 use crate::shape::{document_of, name_of, query};
 
 /// A schema that sets whether the second attribute is filterable.
@@ -44,7 +44,7 @@ impl Client {
                 self.world.count("filters changed");
                 Some(true)
             }
-            Err(Silence::NotFound) => None,
+            Err(CallError::NotFound) => None,
             Err(_) => Some(false),
         }
     }

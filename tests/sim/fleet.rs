@@ -14,7 +14,7 @@ const DAY_MS: u64 = 86_400_000;
 
 /// Node faults injected while clients run.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Blows {
+pub(crate) struct NodeFaults {
     /// Maximum interval between faults, milliseconds; 0 disables them.
     pub(crate) every_ms: u64,
     /// The longest stall of a node, milliseconds.
@@ -31,12 +31,12 @@ pub(crate) struct Fleet {
     options: NodeOptions,
     /// Used only by the fleet's nodes; other nodes read the store directly.
     disk: Option<Arc<dyn Disk>>,
-    blows: Blows,
-    places: Mutex<Vec<Place>>,
+    blows: NodeFaults,
+    places: Mutex<Vec<Member>>,
 }
 
 #[derive(Debug)]
-struct Place {
+struct Member {
     lives: u32,
     node: Option<Arc<Node>>,
 }
@@ -47,7 +47,7 @@ impl Fleet {
         store: Arc<Store>,
         options: NodeOptions,
         disk: Option<Arc<dyn Disk>>,
-        blows: Blows,
+        blows: NodeFaults,
         n_nodes: usize,
     ) -> Arc<Self> {
         let fleet = Arc::new(Self {
@@ -59,7 +59,7 @@ impl Fleet {
             places: Mutex::default(),
         });
         for place in 0..n_nodes {
-            fleet.places.lock().push(Place {
+            fleet.places.lock().push(Member {
                 lives: 0,
                 node: None,
             });
@@ -127,7 +127,7 @@ impl Fleet {
 
     /// Injects node faults at random intervals until dropped.
     pub(crate) async fn suffer(self: Arc<Self>) {
-        let Blows {
+        let NodeFaults {
             every_ms,
             clocks_jump,
             ..

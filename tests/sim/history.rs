@@ -5,24 +5,24 @@ use std::collections::BTreeMap;
 use elacsym::types::WalSeq;
 
 /// A document's value; each is written by one request only, so that a read names its writer.
-pub(crate) type Written = u64;
+pub(crate) type WrittenValue = u64;
 
 /// The effect of a request on one document.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Change {
-    Put(Written),
+    Put(WrittenValue),
     /// Applies if the document is absent.
-    Insert(Written),
+    Insert(WrittenValue),
     /// Applies if the document is absent or its value is lower.
-    PutOver(Written, Written),
+    PutOver(WrittenValue, WrittenValue),
     /// Applies if the document is absent or has the second value.
-    PutFor(Written, Written),
+    PutFor(WrittenValue, WrittenValue),
     Delete,
 }
 
 impl Change {
     /// The resulting value; `None` if the condition fails.
-    pub(crate) fn of(self, current: Option<Written>) -> Option<Option<Written>> {
+    pub(crate) fn of(self, current: Option<WrittenValue>) -> Option<Option<WrittenValue>> {
         match (self, current) {
             (Self::Put(new), _)
             | (Self::Insert(new) | Self::PutOver(new, _) | Self::PutFor(new, _), None) => {
@@ -35,7 +35,7 @@ impl Change {
         }
     }
 
-    pub(crate) fn value(self) -> Option<Written> {
+    pub(crate) fn value(self) -> Option<WrittenValue> {
         match self {
             Self::Put(new) | Self::Insert(new) | Self::PutOver(new, _) | Self::PutFor(new, _) => {
                 Some(new)
@@ -47,9 +47,9 @@ impl Change {
 
 /// The observed outcome of an operation on one document.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Heard {
+pub(crate) enum Observation {
     /// A strong read found this.
-    Read(Option<Written>),
+    Read(Option<WrittenValue>),
     /// The change was acknowledged; whether its condition held.
     Done { change: Change, applied: bool },
     /// The change may have been applied, or may still be.
@@ -63,7 +63,7 @@ pub(crate) struct Operation {
     pub(crate) sent: u64,
     /// Event number of the response; `u64::MAX` for none.
     pub(crate) answered: u64,
-    pub(crate) heard: Heard,
+    pub(crate) heard: Observation,
 }
 
 /// An acknowledged write.
@@ -72,12 +72,12 @@ pub(crate) struct Ack {
     pub(crate) seq: WalSeq,
     pub(crate) answered_ms: u64,
     /// The affected documents and their new values.
-    pub(crate) made: Vec<(u64, Option<Written>)>,
+    pub(crate) made: Vec<(u64, Option<WrittenValue>)>,
 }
 
 /// A whole namespace as one read saw it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Seen {
+pub(crate) struct NamespaceRead {
     pub(crate) by: String,
     pub(crate) sent_ms: u64,
     pub(crate) as_of: WalSeq,
@@ -85,7 +85,7 @@ pub(crate) struct Seen {
     pub(crate) staleness_ms: Option<u64>,
     /// The minimum sequence requested.
     pub(crate) min_seq: WalSeq,
-    pub(crate) rows: BTreeMap<u64, Written>,
+    pub(crate) rows: BTreeMap<u64, WrittenValue>,
 }
 
 /// The history of one namespace.
@@ -94,7 +94,7 @@ pub(crate) struct History {
     /// Operations by document.
     pub(crate) operations: BTreeMap<u64, Vec<Operation>>,
     pub(crate) acks: Vec<Ack>,
-    pub(crate) seen: Vec<Seen>,
+    pub(crate) seen: Vec<NamespaceRead>,
 }
 
 impl History {
@@ -109,8 +109,8 @@ impl History {
             .into_iter()
             .flatten()
             .filter_map(|operation| match operation.heard {
-                Heard::Unknown(change) => Some(change),
-                Heard::Read(_) | Heard::Done { .. } => None,
+                Observation::Unknown(change) => Some(change),
+                Observation::Read(_) | Observation::Done { .. } => None,
             })
     }
 }

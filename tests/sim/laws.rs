@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use elacsym::types::WalSeq;
 
-use crate::history::{Change, Heard, History, Seen, Written};
+use crate::history::{Change, History, NamespaceRead, Observation, WrittenValue};
 use crate::linear::{self, Verdict};
 
 /// Finds invariant violations in a history. `one_log`: the namespace was never dropped, so a sequence identifies one state.
@@ -42,8 +42,10 @@ fn phantoms(name: &str, history: &History) -> Vec<String> {
             let changes = history.operations.get(document).into_iter().flatten();
             let written = changes
                 .filter_map(|operation| match operation.heard {
-                    Heard::Done { change, .. } | Heard::Unknown(change) => change.value(),
-                    Heard::Read(_) => None,
+                    Observation::Done { change, .. } | Observation::Unknown(change) => {
+                        change.value()
+                    }
+                    Observation::Read(_) => None,
                 })
                 .any(|written| written == *value);
             if !written {
@@ -60,7 +62,7 @@ fn phantoms(name: &str, history: &History) -> Vec<String> {
 
 /// Two reads of one sequence that differ.
 fn two_states_of_one_sequence(name: &str, history: &History) -> Vec<String> {
-    let mut states: BTreeMap<WalSeq, &Seen> = BTreeMap::new();
+    let mut states: BTreeMap<WalSeq, &NamespaceRead> = BTreeMap::new();
     let mut found = Vec::new();
     for seen in &history.seen {
         let first = *states.entry(seen.as_of).or_insert(seen);
@@ -75,8 +77,8 @@ fn two_states_of_one_sequence(name: &str, history: &History) -> Vec<String> {
 }
 
 /// A read at sequence n must show each document's last write up to n: the newest acknowledged one, or one of unknown outcome.
-fn out_of_order(name: &str, history: &History, seen: &Seen) -> Vec<String> {
-    let mut newest: BTreeMap<u64, (WalSeq, Vec<Option<Written>>)> = BTreeMap::new();
+fn out_of_order(name: &str, history: &History, seen: &NamespaceRead) -> Vec<String> {
+    let mut newest: BTreeMap<u64, (WalSeq, Vec<Option<WrittenValue>>)> = BTreeMap::new();
     for ack in history.acks.iter().filter(|ack| ack.seq <= seen.as_of) {
         for (document, made) in &ack.made {
             let (seq, values) = newest.entry(*document).or_default();
@@ -110,7 +112,7 @@ fn out_of_order(name: &str, history: &History, seen: &Seen) -> Vec<String> {
 }
 
 /// Finds a read that is staler than allowed.
-fn too_old(name: &str, history: &History, seen: &Seen) -> Vec<String> {
+fn too_old(name: &str, history: &History, seen: &NamespaceRead) -> Vec<String> {
     let mut found = Vec::new();
     if seen.as_of < seen.min_seq {
         found.push(format!(
@@ -142,8 +144,8 @@ mod tests {
     use super::*;
     use crate::history::{Ack, Operation};
 
-    fn seen(as_of: u64, rows: &[(u64, Written)]) -> Seen {
-        Seen {
+    fn seen(as_of: u64, rows: &[(u64, WrittenValue)]) -> NamespaceRead {
+        NamespaceRead {
             by: "a reader".to_owned(),
             sent_ms: 5_000,
             as_of: WalSeq(as_of),
@@ -154,10 +156,10 @@ mod tests {
     }
 
     /// Document 0 was written twice, as sequences 1 and 2.
-    fn history(reads: Vec<Seen>) -> History {
+    fn history(reads: Vec<NamespaceRead>) -> History {
         let mut history = History::default();
         for at in 1..=2 {
-            let heard = Heard::Done {
+            let heard = Observation::Done {
                 change: Change::Put(at),
                 applied: true,
             };
@@ -183,7 +185,7 @@ mod tests {
             seen(0, &[]),
             seen(1, &[(0, 1)]),
             seen(2, &[(0, 2)]),
-            Seen {
+            NamespaceRead {
                 staleness_ms: Some(3_500),
                 ..seen(1, &[(0, 1)])
             },
@@ -206,14 +208,14 @@ mod tests {
             ),
             (
                 "below what was asked for",
-                vec![Seen {
+                vec![NamespaceRead {
                     min_seq: WalSeq(2),
                     ..seen(1, &[(0, 1)])
                 }],
             ),
             (
                 "too stale",
-                vec![Seen {
+                vec![NamespaceRead {
                     staleness_ms: Some(2_500),
                     ..seen(1, &[(0, 1)])
                 }],

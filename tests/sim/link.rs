@@ -9,14 +9,16 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use elacsym::runtime::clock::sleep_ms;
-use elacsym::store::{Bucket, CreateOutcome, Fetched, GetOutcome, Listed, StoreError, StoreKind};
+use elacsym::store::{
+    Bucket, CreateOutcome, GetOutcome, ListEntry, ObjectData, StoreError, StoreKind,
+};
 use elacsym::types::Timestamp;
 use tokio::sync::oneshot;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::node::{Gate, LAST_TO_OPEN};
 use crate::random::Random;
-use crate::store::{Broken, Created, Store, is_slot, part};
+use crate::store::{CreateStatus, Store, StoreDefect, is_slot, part};
 use crate::world::World;
 
 /// Request timeout, milliseconds.
@@ -38,7 +40,7 @@ pub(crate) struct Faults {
 
 /// The delivery outcome of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Fate {
+enum Delivery {
     Fine,
     Refused,
     RequestLost,
@@ -59,7 +61,7 @@ pub(crate) struct Link {
 }
 
 /// The outcome of a write, and the store's clock at that instant.
-type Done = (Created, Timestamp);
+type WriteReceipt = (CreateStatus, Timestamp);
 
 /// The payload of a write.
 #[derive(Debug, Clone)]
@@ -80,7 +82,7 @@ impl Write {
 }
 
 /// An in-flight write, detached from its sender.
-struct Parcel {
+struct InFlightWrite {
     world: Arc<World>,
     store: Arc<Store>,
     label: String,
@@ -88,21 +90,21 @@ struct Parcel {
     write: Write,
 }
 
-impl Parcel {
+impl InFlightWrite {
     /// Executes atomically; also returns the store's clock at that instant.
-    async fn execute(&self) -> Done {
+    async fn execute(&self) -> WriteReceipt {
         let (world, store) = (&self.world, &self.store);
         let done = match &self.write {
             Write::Create(bytes)
-                if store.broken == Broken::LooksThenWrites && is_slot(&self.key) =>
+                if store.broken == StoreDefect::LooksThenWrites && is_slot(&self.key) =>
             {
                 let free = store.is_free(&self.key);
                 sleep_ms(world.choose(|random| random.below(LOOK_MS_MAX))).await;
                 if free {
                     store.put(&self.key, bytes.clone(), date(world), world.now_ms());
-                    Created::Yes
+                    CreateStatus::Created
                 } else {
-                    Created::Exists
+                    CreateStatus::Exists
                 }
             }
             Write::Create(bytes) => {
@@ -110,11 +112,11 @@ impl Parcel {
             }
             Write::Put(bytes) => {
                 store.put(&self.key, bytes.clone(), date(world), world.now_ms());
-                Created::Yes
+                CreateStatus::Created
             }
             Write::Delete => {
                 store.delete(&self.key);
-                Created::Yes
+                CreateStatus::Created
             }
         };
         let content = match &self.write {
@@ -130,16 +132,16 @@ impl Parcel {
         (done, date(world))
     }
 
-    async fn travel(self, fate: Fate, before_ms: u64, reply: oneshot::Sender<Done>) {
+    async fn travel(self, fate: Delivery, before_ms: u64, reply: oneshot::Sender<WriteReceipt>) {
         sleep_ms(before_ms).await;
         match fate {
-            Fate::Late { ms } => sleep_ms(TIMEOUT_MS + ms).await,
-            Fate::Refused | Fate::RequestLost | Fate::FalseExists => return,
-            Fate::Fine | Fate::ReplyLost | Fate::Twice { .. } => {}
+            Delivery::Late { ms } => sleep_ms(TIMEOUT_MS + ms).await,
+            Delivery::Refused | Delivery::RequestLost | Delivery::FalseExists => return,
+            Delivery::Fine | Delivery::ReplyLost | Delivery::Twice { .. } => {}
         }
         let first = self.execute().await;
         let told = match fate {
-            Fate::Twice { ms, tells_second } => {
+            Delivery::Twice { ms, tells_second } => {
                 if tells_second {
                     sleep_ms(ms.min(TIMEOUT_MS / 2)).await;
                     self.execute().await
@@ -165,9 +167,9 @@ fn date(world: &World) -> Timestamp {
 }
 
 impl Link {
-    fn draw_fate(&self, writes: bool, creates: bool, random: &mut Random) -> Fate {
+    fn draw_fate(&self, writes: bool, creates: bool, random: &mut Random) -> Delivery {
         if !self.world.is_stormy() || !random.strikes(self.faults.per_thousand) {
-            return Fate::Fine;
+            return Delivery::Fine;
         }
         let kinds = match (writes, creates) {
             (_, true) => 6,
@@ -175,17 +177,17 @@ impl Link {
             _ => 2,
         };
         match random.below(kinds) {
-            0 => Fate::Refused,
-            1 => Fate::RequestLost,
-            2 => Fate::ReplyLost,
-            3 => Fate::Late {
+            0 => Delivery::Refused,
+            1 => Delivery::RequestLost,
+            2 => Delivery::ReplyLost,
+            3 => Delivery::Late {
                 ms: soon_or_late(random),
             },
-            4 => Fate::Twice {
+            4 => Delivery::Twice {
                 ms: soon_or_late(random),
                 tells_second: random.below(2) == 0,
             },
-            _ => Fate::FalseExists,
+            _ => Delivery::FalseExists,
         }
     }
 
@@ -218,7 +220,7 @@ impl Link {
         self.gate.pass().await;
     }
 
-    async fn write(&self, key: &str, write: Write) -> Result<Done, StoreError> {
+    async fn write(&self, key: &str, write: Write) -> Result<WriteReceipt, StoreError> {
         self.pass().await;
         let name = write.name();
         let creates = matches!(write, Write::Create(_));
@@ -228,7 +230,7 @@ impl Link {
         });
         self.tell(fate, name, key);
         let (reply, answer) = oneshot::channel();
-        let parcel = Parcel {
+        let parcel = InFlightWrite {
             world: Arc::clone(&self.world),
             store: Arc::clone(&self.store),
             label: self.label.clone(),
@@ -239,13 +241,13 @@ impl Link {
             .network
             .spawn(parcel.travel(fate, before_ms, reply));
         let outcome = match fate {
-            Fate::Fine | Fate::Twice { .. } => match answer.await {
+            Delivery::Fine | Delivery::Twice { .. } => match answer.await {
                 Ok(done) => Ok(done),
                 Err(_) => Err(lost(name, key)),
             },
-            Fate::FalseExists => Ok((Created::Exists, date(&self.world))),
-            Fate::Refused => Err(StoreError::determinate(name, key, "simulated refusal")),
-            Fate::RequestLost | Fate::ReplyLost | Fate::Late { .. } => {
+            Delivery::FalseExists => Ok((CreateStatus::Exists, date(&self.world))),
+            Delivery::Refused => Err(StoreError::determinate(name, key, "simulated refusal")),
+            Delivery::RequestLost | Delivery::ReplyLost | Delivery::Late { .. } => {
                 sleep_ms(TIMEOUT_MS).await;
                 Err(lost(name, key))
             }
@@ -271,8 +273,8 @@ impl Link {
         self.tell(fate, name, key);
         sleep_ms(before_ms).await;
         let outcome = match fate {
-            Fate::Refused => Err(StoreError::determinate(name, key, "simulated refusal")),
-            Fate::Fine => {
+            Delivery::Refused => Err(StoreError::determinate(name, key, "simulated refusal")),
+            Delivery::Fine => {
                 let found = look(&self.store, self.world.now_ms());
                 self.world.note(format_args!(
                     "{} {name} {key}: {}",
@@ -291,15 +293,15 @@ impl Link {
         outcome
     }
 
-    fn tell(&self, fate: Fate, name: &str, key: &str) {
+    fn tell(&self, fate: Delivery, name: &str, key: &str) {
         let kind = match fate {
-            Fate::Fine => return,
-            Fate::Refused => "refused",
-            Fate::RequestLost => "request lost",
-            Fate::ReplyLost => "reply lost",
-            Fate::Late { .. } => "late",
-            Fate::Twice { .. } => "twice",
-            Fate::FalseExists => "false exists",
+            Delivery::Fine => return,
+            Delivery::Refused => "refused",
+            Delivery::RequestLost => "request lost",
+            Delivery::ReplyLost => "reply lost",
+            Delivery::Late { .. } => "late",
+            Delivery::Twice { .. } => "twice",
+            Delivery::FalseExists => "false exists",
         };
         self.world.count(kind);
         self.world
@@ -309,7 +311,7 @@ impl Link {
     fn fetched(&self, key: &str, found: Option<Bytes>, date: Timestamp) -> GetOutcome {
         let store_date = self.dated(date);
         match found {
-            Some(bytes) => GetOutcome::Found(Fetched {
+            Some(bytes) => GetOutcome::Found(ObjectData {
                 bytes: self.maybe_cut(key, bytes),
                 store_date,
             }),
@@ -362,10 +364,10 @@ fn show_bytes(found: &Option<Bytes>) -> String {
 impl Bucket for Link {
     async fn create(&self, key: &str, bytes: Bytes) -> Result<CreateOutcome, StoreError> {
         match self.write(key, Write::Create(bytes)).await {
-            Ok((Created::Yes, date)) => Ok(CreateOutcome::Created {
+            Ok((CreateStatus::Created, date)) => Ok(CreateOutcome::Created {
                 store_date: self.dated(date),
             }),
-            Ok((Created::Exists, _)) => Ok(CreateOutcome::Exists),
+            Ok((CreateStatus::Exists, _)) => Ok(CreateOutcome::Exists),
             Err(error @ StoreError::Indeterminate { .. }) => Ok(CreateOutcome::Unknown(error)),
             Err(error) => Err(error),
         }
@@ -398,9 +400,9 @@ impl Bucket for Link {
         prefix: &str,
         start_after: Option<&str>,
         limit: Option<usize>,
-    ) -> Result<Vec<Listed>, StoreError> {
+    ) -> Result<Vec<ListEntry>, StoreError> {
         let look = |store: &Store, _| store.list(prefix, start_after, limit);
-        let show = |found: &Vec<Listed>| format!("{} keys", found.len());
+        let show = |found: &Vec<ListEntry>| format!("{} keys", found.len());
         let (found, _) = self.read("list", prefix, look, show).await?;
         Ok(found)
     }

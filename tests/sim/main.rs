@@ -35,7 +35,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use run::{Outcome, simulate};
-use store::Broken;
+use store::StoreDefect;
 
 /// Seeds in a default run.
 const SEEDS: u64 = 400;
@@ -192,7 +192,7 @@ fn run_seeds(
 #[test]
 fn seeds_keep_every_law() {
     run_seeds("seeds_keep", SEEDS, &FAULTS, |seed, trace| {
-        simulate(seed, Broken::No, trace)
+        simulate(seed, StoreDefect::None, trace)
     });
 }
 
@@ -204,7 +204,7 @@ fn names_keep_their_meaning() {
 #[test]
 fn seed_run_twice_gives_the_same_trace_and_another_seed_another() {
     let hashes = |seed| {
-        let outcome = simulate(seed, Broken::No, false);
+        let outcome = simulate(seed, StoreDefect::None, false);
         (outcome.trace_hash, outcome.counts)
     };
     for seed in 0..8 {
@@ -214,7 +214,7 @@ fn seed_run_twice_gives_the_same_trace_and_another_seed_another() {
 }
 
 /// Negative control for the invariants: the checker must detect a store that breaks its contract.
-fn is_found_out(broken: impl Fn(u64) -> Broken) {
+fn is_found_out(broken: impl Fn(u64) -> StoreDefect) {
     let found: Vec<String> = (0..SEEDS_OF_CONTROL)
         .filter_map(|seed| simulate(seed, broken(seed), false).violations.pop())
         .collect();
@@ -227,35 +227,35 @@ fn is_found_out(broken: impl Fn(u64) -> Broken) {
 
 #[test]
 fn store_that_forgets_an_acknowledged_create_is_found_out() {
-    is_found_out(|seed| Broken::Forgets { nth: 5 + seed });
+    is_found_out(|seed| StoreDefect::Forgets { nth: 5 + seed });
 }
 
 #[test]
 fn store_that_looks_and_then_writes_is_found_out() {
-    is_found_out(|_| Broken::LooksThenWrites);
+    is_found_out(|_| StoreDefect::LooksThenWrites);
 }
 
 #[test]
 fn store_that_lets_every_creator_win_is_found_out() {
-    is_found_out(|_| Broken::EveryCreatorWins);
+    is_found_out(|_| StoreDefect::EveryCreatorWins);
 }
 
 #[test]
 fn store_that_answers_reads_from_a_stale_copy_is_found_out() {
-    is_found_out(|_| Broken::StaleReads);
+    is_found_out(|_| StoreDefect::StaleReads);
 }
 
 #[test]
 fn store_that_proves_anchors_from_a_stale_copy_is_found_out() {
-    is_found_out(|_| Broken::StaleAnchors);
+    is_found_out(|_| StoreDefect::StaleAnchors);
 }
 
 #[test]
 fn store_that_deletes_blocks_that_were_not_flushed_is_found_out() {
-    is_found_out(|seed| Broken::DeletesUnflushed { nth: 10 + seed });
+    is_found_out(|seed| StoreDefect::DeletesUnflushed { nth: 10 + seed });
 }
 
 #[test]
 fn store_that_hides_the_tail_from_a_node_that_opens_is_found_out() {
-    is_found_out(|_| Broken::HidesTail);
+    is_found_out(|_| StoreDefect::HidesTail);
 }

@@ -12,7 +12,7 @@ use elacsym::runtime::clock::sleep_ms;
 use elacsym::runtime::{ComputePool, SeededEntropy};
 use elacsym::store::Bucket;
 use elacsym::store::cache::Disk;
-use elacsym::store::retry::{RetryPolicy, Retrying};
+use elacsym::store::retry::{RetryLayer, RetryPolicy};
 use elacsym::telemetry::Metrics;
 use elacsym::types::{Clock, Timestamp};
 use parking_lot::Mutex;
@@ -28,7 +28,7 @@ pub(crate) const LAST_TO_OPEN: &str = "fresh";
 
 /// The run state of a node's process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Pulse {
+enum RunState {
     Runs,
     Stalls,
     Dead,
@@ -37,14 +37,14 @@ enum Pulse {
 /// A gate on all of a node's traffic. Waiters resume in FIFO order.
 #[derive(Debug)]
 pub(crate) struct Gate {
-    pulse: Mutex<Pulse>,
+    pulse: Mutex<RunState>,
     changed: Notify,
 }
 
 impl Gate {
     fn new() -> Self {
         Self {
-            pulse: Mutex::new(Pulse::Runs),
+            pulse: Mutex::new(RunState::Runs),
             changed: Notify::new(),
         }
     }
@@ -58,15 +58,15 @@ impl Gate {
 
     /// Waits until the node runs: `true`, or has died: `false`.
     pub(crate) async fn pass_or_dead(&self) -> bool {
-        self.wait_for(|pulse| pulse != Pulse::Stalls).await == Pulse::Runs
+        self.wait_for(|pulse| pulse != RunState::Stalls).await == RunState::Runs
     }
 
     /// Waits until the node is dead.
     pub(crate) async fn dead(&self) {
-        self.wait_for(|pulse| pulse == Pulse::Dead).await;
+        self.wait_for(|pulse| pulse == RunState::Dead).await;
     }
 
-    async fn wait_for(&self, wanted: impl Fn(Pulse) -> bool + Send) -> Pulse {
+    async fn wait_for(&self, wanted: impl Fn(RunState) -> bool + Send) -> RunState {
         loop {
             let changed = self.changed.notified();
             let pulse = *self.pulse.lock();
@@ -80,21 +80,21 @@ impl Gate {
     /// Stalls the node for `ms`.
     pub(crate) fn stall_for(self: &Arc<Self>, world: &Arc<World>, label: &str, ms: u64) {
         world.note(format_args!("{label} stalls for {ms} ms"));
-        self.change(Pulse::Runs, Pulse::Stalls);
+        self.change(RunState::Runs, RunState::Stalls);
         let (gate, its_world, label) = (Arc::clone(self), Arc::clone(world), label.to_owned());
         world.network.spawn(async move {
             sleep_ms(ms).await;
-            gate.change(Pulse::Stalls, Pulse::Runs);
+            gate.change(RunState::Stalls, RunState::Runs);
             its_world.note(format_args!("{label} goes on"));
         });
     }
 
     fn kill(&self) {
-        self.change(Pulse::Stalls, Pulse::Dead);
-        self.change(Pulse::Runs, Pulse::Dead);
+        self.change(RunState::Stalls, RunState::Dead);
+        self.change(RunState::Runs, RunState::Dead);
     }
 
-    fn change(&self, from: Pulse, to: Pulse) {
+    fn change(&self, from: RunState, to: RunState) {
         {
             let mut pulse = self.pulse.lock();
             if *pulse != from {
@@ -195,7 +195,7 @@ impl Node {
         let bucket: Arc<dyn Bucket> = if options.retries {
             let policy = RetryPolicy::default();
             let entropy = Arc::clone(&entropy) as _;
-            Arc::new(Retrying::new(link, policy, clock_of_layers, entropy))
+            Arc::new(RetryLayer::new(link, policy, clock_of_layers, entropy))
         } else {
             link
         };

@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use elacsym::error::{Error, Result};
-use elacsym::lsm::state::Life;
+use elacsym::lsm::state::Lifecycle;
 use elacsym::lsm::{Rotation, State};
 use elacsym::manifest;
 use elacsym::types::{NamespaceId, NamespaceName, ObjectRef};
-use elacsym::wal::{Advanced, Proof, Wal, WalOptions};
+use elacsym::wal::{AdvanceOutcome, Proof, Wal, WalOptions};
 use uuid::Uuid;
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -34,7 +34,7 @@ pub(crate) async fn check(world: &World, store: &Store, node: &Node) {
                 continue;
             }
         };
-        if newest.life == Life::Reaped {
+        if newest.life == Lifecycle::Reaped {
             continue;
         }
         world.count_many("segment at the end", newest.segments.len() as u64);
@@ -104,18 +104,18 @@ async fn newest_state(node: &Node, id: NamespaceId) -> Result<Option<State>> {
 /// Replays from the newest manifest; `None` if the log was truncated meanwhile.
 async fn look(node: &Node, id: NamespaceId) -> Result<Option<State>> {
     let bucket = Arc::clone(&node.bucket);
-    let base = manifest::load_newest(&*bucket, id, manifest::Wanted::ANY)
+    let base = manifest::load_newest(&*bucket, id, manifest::LoadOptions::ANY)
         .await?
         .states
         .map(|(state, _)| state)
         .unwrap_or_else(|| State::initial(Rotation::default()));
     let (clock, entropy) = (Arc::clone(&node.clock) as _, Arc::clone(&node.entropy) as _);
-    if base.life == Life::Reaped {
+    if base.life == Lifecycle::Reaped {
         return Ok(Some(base));
     }
     let wal = Wal::new(bucket, clock, entropy, id, WalOptions::default());
     match wal.advance(base, Proof::default()).await? {
-        Advanced::Current { state, .. } => Ok(Some(*state)),
-        Advanced::Reopen => Ok(None),
+        AdvanceOutcome::Current { state, .. } => Ok(Some(*state)),
+        AdvanceOutcome::Reopen => Ok(None),
     }
 }

@@ -2,11 +2,11 @@
 
 use elacsym::namespace::Engine;
 use elacsym::query::reply::Reply;
-use elacsym::query::request::{AsOf, Consistency, Questions};
+use elacsym::query::request::{AsOf, Consistency, QueryRequest};
 use elacsym::types::WalSeq;
 
-use crate::client::{Client, KEPT, NAMESPACES, NOT_RETAINED, Silence};
-use crate::history::Seen;
+use crate::client::{CallError, Client, KEPT, NAMESPACES, NOT_RETAINED};
+use crate::history::NamespaceRead;
 use crate::shape::{name_of, query, show_rows};
 
 /// Maximum age of a requested state, in sequences.
@@ -22,12 +22,12 @@ impl Client {
         }
         let sent_ms = self.world.now_ms();
         self.note(format_args!("{} reads as of {seq}", NAMESPACES[KEPT]));
-        let asked = Questions {
+        let asked = QueryRequest {
             as_of: Some(AsOf {
                 seq,
                 namespace: None,
             }),
-            ..Questions::from(query(None, Consistency::Strong))
+            ..QueryRequest::from(query(None, Consistency::Strong))
         };
         let name = name_of(KEPT);
         let heard = self
@@ -42,7 +42,7 @@ impl Client {
                     self.world
                         .alarm(format!("asked for the state at {seq}, found {found}"));
                 }
-                let seen = Seen {
+                let seen = NamespaceRead {
                     by: self.label.clone(),
                     sent_ms,
                     as_of: reply.coverage.as_of_seq,
@@ -52,7 +52,7 @@ impl Client {
                 };
                 self.records.histories.lock()[KEPT].seen.push(seen);
             }
-            Err(Silence::Said(NOT_RETAINED)) => self.world.count("past not retained"),
+            Err(CallError::Said(NOT_RETAINED)) => self.world.count("past not retained"),
             Err(_) => self.world.count("past read unanswered"),
         }
     }

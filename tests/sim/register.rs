@@ -1,35 +1,35 @@
 //! The register of one document: its value after each operation, and the operations that a value allows.
 
-use crate::history::{Heard, Operation, Written};
+use crate::history::{Observation, Operation, WrittenValue};
 use crate::linear::Event;
 
 impl Event for Operation {
-    type State = Option<Written>;
+    type State = Option<WrittenValue>;
 
     fn span(&self) -> (u64, u64) {
         (self.sent, self.answered)
     }
 
     fn is_unknown(&self) -> bool {
-        matches!(self.heard, Heard::Unknown(_))
+        matches!(self.heard, Observation::Unknown(_))
     }
 
     fn is_read(&self) -> bool {
         matches!(
             self.heard,
-            Heard::Read(_) | Heard::Done { applied: false, .. }
+            Observation::Read(_) | Observation::Done { applied: false, .. }
         )
     }
 
-    fn after(&self, value: &Option<Written>) -> Option<Option<Written>> {
+    fn after(&self, value: &Option<WrittenValue>) -> Option<Option<WrittenValue>> {
         match self.heard {
-            Heard::Read(found) => (found == *value).then_some(*value),
-            Heard::Done {
+            Observation::Read(found) => (found == *value).then_some(*value),
+            Observation::Done {
                 change,
                 applied: true,
             }
-            | Heard::Unknown(change) => change.of(*value),
-            Heard::Done {
+            | Observation::Unknown(change) => change.of(*value),
+            Observation::Done {
                 change,
                 applied: false,
             } => change.of(*value).is_none().then_some(*value),
@@ -43,7 +43,7 @@ mod tests {
     use crate::history::Change;
     use crate::linear::{Verdict, check};
 
-    fn operation(sent: u64, answered: u64, heard: Heard) -> Operation {
+    fn operation(sent: u64, answered: u64, heard: Observation) -> Operation {
         Operation {
             sent,
             answered,
@@ -51,15 +51,15 @@ mod tests {
         }
     }
 
-    fn done(change: Change) -> Heard {
-        Heard::Done {
+    fn done(change: Change) -> Observation {
+        Observation::Done {
             change,
             applied: true,
         }
     }
 
-    fn refused(change: Change) -> Heard {
-        Heard::Done {
+    fn refused(change: Change) -> Observation {
+        Observation::Done {
             change,
             applied: false,
         }
@@ -75,7 +75,7 @@ mod tests {
         for found in [None, Some(1)] {
             assert!(is_linearizable(&[
                 write,
-                operation(2, 9, Heard::Read(found))
+                operation(2, 9, Observation::Read(found))
             ]));
         }
     }
@@ -83,7 +83,7 @@ mod tests {
     #[test]
     fn register_refuses_lost_stale_and_invented_values() {
         let write = |at: u64, value| operation(at, at + 1, done(Change::Put(value)));
-        let read = |at: u64, found| operation(at, at + 1, Heard::Read(found));
+        let read = |at: u64, found| operation(at, at + 1, Observation::Read(found));
         let wrong = [
             ("lost", vec![write(1, 1), read(3, None)]),
             ("stale", vec![write(1, 1), write(3, 2), read(5, Some(1))]),
@@ -115,8 +115,8 @@ mod tests {
 
     #[test]
     fn register_takes_an_unknown_change_late_once_or_never() {
-        let unknown = operation(1, u64::MAX, Heard::Unknown(Change::Put(1)));
-        let read = |at: u64, found| operation(at, at + 1, Heard::Read(found));
+        let unknown = operation(1, u64::MAX, Observation::Unknown(Change::Put(1)));
+        let read = |at: u64, found| operation(at, at + 1, Observation::Read(found));
         let write = |at: u64, value| operation(at, at + 1, done(Change::Put(value)));
         assert!(is_linearizable(&[unknown, read(3, None)]), "never");
         assert!(

@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 
 use crate::client::{Client, DOCUMENTS, DROPPED, KEPT, NAMESPACES, Records};
 use crate::disk::CacheDisk;
-use crate::fleet::{Blows, Fleet};
+use crate::fleet::{Fleet, NodeFaults};
 use crate::history::Change;
 use crate::laws;
 use crate::ledger::{self, Keepers};
@@ -22,7 +22,7 @@ use crate::link::Faults;
 use crate::node::{FlushOptions, LAST_TO_OPEN, NodeOptions};
 use crate::objects;
 use crate::shape::{batch_of, name_of};
-use crate::store::{Broken, Store};
+use crate::store::{Store, StoreDefect};
 use crate::world::World;
 
 /// Slots that fill a log's first block, so that some simulations cross into the next.
@@ -57,7 +57,7 @@ struct Plan {
     n_keepers: u64,
     n_actions: u32,
     fills_block: bool,
-    blows: Blows,
+    blows: NodeFaults,
     /// Maximum client idle time, milliseconds; 0 disables long pauses.
     lull_ms: u64,
 }
@@ -65,15 +65,15 @@ struct Plan {
 const HOUR_MS: u64 = 3_600_000;
 
 impl Plan {
-    fn of(world: &World, broken: Broken) -> Self {
-        let calm = broken != Broken::No;
+    fn of(world: &World, broken: StoreDefect) -> Self {
+        let calm = broken != StoreDefect::None;
         world.choose(|random| {
             let per_thousand = [0, 10, 50, 200][random.below(4) as usize];
             let truncate = [0, 0, 20][random.below(3) as usize];
             // No truncation grace period, and settings under which truncation matters.
             let truncates = matches!(
                 broken,
-                Broken::StaleAnchors | Broken::DeletesUnflushed { .. }
+                StoreDefect::StaleAnchors | StoreDefect::DeletesUnflushed { .. }
             );
             let kind = match truncates {
                 true => StoreKind::Local,
@@ -139,7 +139,7 @@ impl Plan {
                 n_keepers: if calm { 0 } else { random.between(2, 4) },
                 n_actions: random.between(8, 24) as u32,
                 fills_block: flush.block_slots == 256 && random.below(3) == 0 && !calm,
-                blows: Blows {
+                blows: NodeFaults {
                     every_ms: match (truncates, calm, slow) {
                         (true, ..) => 1_500,
                         (_, true, _) => 0,
@@ -156,7 +156,7 @@ impl Plan {
 }
 
 /// Runs one seed in virtual time.
-pub(crate) fn simulate(seed: u64, broken: Broken, keep_trace: bool) -> Outcome {
+pub(crate) fn simulate(seed: u64, broken: StoreDefect, keep_trace: bool) -> Outcome {
     in_virtual_time(simulate_in(seed, broken, keep_trace))
 }
 
@@ -170,7 +170,7 @@ pub(crate) fn in_virtual_time(simulation: impl Future<Output = Outcome>) -> Outc
     runtime.block_on(simulation)
 }
 
-async fn simulate_in(seed: u64, broken: Broken, keep_trace: bool) -> Outcome {
+async fn simulate_in(seed: u64, broken: StoreDefect, keep_trace: bool) -> Outcome {
     let world = Arc::new(World::new(seed, keep_trace));
     let plan = Plan::of(&world, broken);
     world.note(format_args!("{plan:?}"));
@@ -181,7 +181,7 @@ async fn simulate_in(seed: u64, broken: Broken, keep_trace: bool) -> Outcome {
         plan.node,
         // A broken store must be detected, not masked.
         match broken {
-            Broken::No => CacheDisk::of(&world, seed),
+            StoreDefect::None => CacheDisk::of(&world, seed),
             _ => None,
         },
         plan.blows,
@@ -212,7 +212,7 @@ async fn simulate_in(seed: u64, broken: Broken, keep_trace: bool) -> Outcome {
     world.set_stormy(false);
     world.note(format_args!("the storm is over"));
     sleep_ms(SETTLE_MS).await;
-    if broken == Broken::No {
+    if broken == StoreDefect::None {
         come_to_rest(&world, &store, &fleet).await;
     }
     conclude(&world, &store, &fleet, &records).await;
@@ -387,7 +387,7 @@ async fn conclude(
         world.count_many("collection failed", gc.failures_total.get());
         world.count_many("namespace reaped", gc.reaped_total.get());
     }
-    if store.broken == Broken::No {
+    if store.broken == StoreDefect::None {
         // Let running merges finish and historical states expire.
         sleep_ms(SETTLE_MS).await;
         let sweeper = fleet.sweeping_node("sweeper".to_owned());

@@ -10,18 +10,18 @@ use elacsym::types::filter::{CompareOp, Filter};
 use elacsym::types::{DocId, NamespaceName, Value};
 
 use crate::client::NAMESPACES;
-use crate::history::{Change, Written};
+use crate::history::{Change, WrittenValue};
 
 pub(crate) fn name_of(namespace: usize) -> NamespaceName {
     NamespaceName::parse(NAMESPACES[namespace]).expect("a legal name")
 }
 
 /// A row's second attribute, derived from the first so that torn rows are detected.
-fn echo(value: Written) -> i64 {
+fn echo(value: WrittenValue) -> i64 {
     value as i64 * 7 + 1
 }
 
-pub(crate) fn document_of(row: &Row) -> Option<(u64, Written)> {
+pub(crate) fn document_of(row: &Row) -> Option<(u64, WrittenValue)> {
     let DocId::Uint(document) = row.id else {
         return None;
     };
@@ -66,7 +66,7 @@ pub(crate) fn batch_of(changes: &[(u64, Change)]) -> WriteBatch {
                 (Arc::from("w"), RawValue::Int(echo(value))),
             ],
         });
-        let compare = |op, value: Written| Filter::Compare {
+        let compare = |op, value: WrittenValue| Filter::Compare {
             attribute: "v".to_owned(),
             op,
             value: RawValue::Int(value as i64),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
-use elacsym::store::{Listed, StoreKind};
+use elacsym::store::{ListEntry, StoreKind};
 use elacsym::types::Timestamp;
 use parking_lot::Mutex;
 
@@ -13,9 +13,9 @@ const STALE_MS: u64 = 3_000;
 
 /// A violation of the store contract. Used only in negative controls of the checker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Broken {
+pub(crate) enum StoreDefect {
     /// No defect.
-    No,
+    None,
     /// The n-th create of a slot is acknowledged and forgotten.
     Forgets { nth: u64 },
     /// Checks that a key is free, then writes unconditionally a moment later.
@@ -41,8 +41,8 @@ struct Object {
 
 /// The outcome of a create.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Created {
-    Yes,
+pub(crate) enum CreateStatus {
+    Created,
     Exists,
 }
 
@@ -50,7 +50,7 @@ pub(crate) enum Created {
 pub(crate) struct Store {
     objects: Mutex<BTreeMap<String, Object>>,
     pub(crate) kind: StoreKind,
-    pub(crate) broken: Broken,
+    pub(crate) broken: StoreDefect,
     n_slots_created: Mutex<u64>,
     /// Slots that were deleted.
     graves: Mutex<BTreeMap<String, Bytes>>,
@@ -59,7 +59,7 @@ pub(crate) struct Store {
 }
 
 impl Store {
-    pub(crate) fn new(kind: StoreKind, broken: Broken) -> Self {
+    pub(crate) fn new(kind: StoreKind, broken: StoreDefect) -> Self {
         Self {
             objects: Mutex::default(),
             kind,
@@ -74,11 +74,17 @@ impl Store {
         !self.objects.lock().contains_key(key)
     }
 
-    pub(crate) fn create(&self, key: &str, bytes: Bytes, date: Timestamp, now_ms: u64) -> Created {
+    pub(crate) fn create(
+        &self,
+        key: &str,
+        bytes: Bytes,
+        date: Timestamp,
+        now_ms: u64,
+    ) -> CreateStatus {
         if !self.is_free(key) {
             return match self.broken {
-                Broken::EveryCreatorWins if is_slot(key) => Created::Yes,
-                _ => Created::Exists,
+                StoreDefect::EveryCreatorWins if is_slot(key) => CreateStatus::Created,
+                _ => CreateStatus::Exists,
             };
         }
         if is_slot(key) {
@@ -88,8 +94,8 @@ impl Store {
                 *n
             };
             match self.broken {
-                Broken::Forgets { nth } if n == nth => return Created::Yes,
-                Broken::DeletesUnflushed { nth } if n == nth => self.delete_older_blocks(key),
+                StoreDefect::Forgets { nth } if n == nth => return CreateStatus::Created,
+                StoreDefect::DeletesUnflushed { nth } if n == nth => self.delete_older_blocks(key),
                 _ => {}
             }
             if self.graves.lock().contains_key(&head_beside(key)) {
@@ -97,7 +103,7 @@ impl Store {
             }
         }
         self.put(key, bytes, date, now_ms);
-        Created::Yes
+        CreateStatus::Created
     }
 
     pub(crate) fn put(&self, key: &str, bytes: Bytes, date: Timestamp, now_ms: u64) {
@@ -112,7 +118,7 @@ impl Store {
     pub(crate) fn get(&self, key: &str, now_ms: u64) -> Option<Bytes> {
         let objects = self.objects.lock();
         let object = objects.get(key)?;
-        let hidden = self.broken == Broken::StaleReads
+        let hidden = self.broken == StoreDefect::StaleReads
             && is_slot(key)
             && now_ms < object.appeared_ms + STALE_MS;
         (!hidden).then(|| object.bytes.clone())
@@ -123,14 +129,14 @@ impl Store {
         prefix: &str,
         start_after: Option<&str>,
         limit: Option<usize>,
-    ) -> Vec<Listed> {
+    ) -> Vec<ListEntry> {
         let objects = self.objects.lock();
         objects
             .range(prefix.to_owned()..)
             .take_while(|(key, _)| key.starts_with(prefix))
             .filter(|(key, _)| start_after.is_none_or(|after| key.as_str() > after))
             .take(limit.unwrap_or(usize::MAX))
-            .map(|(key, object)| Listed {
+            .map(|(key, object)| ListEntry {
                 key: key.clone(),
                 size_bytes: object.bytes.len() as u64,
                 last_modified: object.modified,
@@ -158,7 +164,7 @@ impl Store {
 
     /// A deleted block head, as returned by a store with stale anchors.
     pub(crate) fn ghost(&self, key: &str) -> Option<Bytes> {
-        if self.broken != Broken::StaleAnchors || key != head_beside(key) {
+        if self.broken != StoreDefect::StaleAnchors || key != head_beside(key) {
             return None;
         }
         self.graves.lock().get(key).cloned()
@@ -166,7 +172,7 @@ impl Store {
 
     /// Whether a store that hides the tail hides this slot.
     pub(crate) fn hides(&self, key: &str) -> bool {
-        if self.broken != Broken::HidesTail || !is_slot(key) {
+        if self.broken != StoreDefect::HidesTail || !is_slot(key) {
             return false;
         }
         let objects = self.objects.lock();

@@ -1,15 +1,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{hint, id, tail};
-use crate::background::board::{Board, Waits};
-use crate::namespace::Attended;
-use crate::store::Listed;
+use crate::background::board::{Board, Delays};
+use crate::namespace::AttendOutcome;
+use crate::store::ListEntry;
 use crate::types::{NamespaceId, Timestamp, limits};
 
 const NO_TAILS: BTreeMap<NamespaceId, crate::namespace::OpenTail> = BTreeMap::new();
 
 fn board() -> Board {
-    Board::new(Waits {
+    Board::new(Delays {
         age_ms: 1_000,
         slack_ms: 100,
         again_ms: 50,
@@ -69,11 +69,11 @@ fn namespace_is_seen_to_once_at_a_time_and_hints_of_it_are_finished_together() {
     assert_eq!(due(&mut board, 1_100), [2]);
     // Read after the attempt began, so it may cover newer rows.
     learn(&mut board, "c", &[1], 0, 2);
-    board.ended(id(1), Some(Attended::Flushed), 1_200);
+    board.ended(id(1), Some(AttendOutcome::Flushed), 1_200);
     assert_eq!(board.finished(), ["a"]);
     assert_eq!(due(&mut board, 1_200), [1, 2]);
     board.began(id(2), 2);
-    board.ended(id(2), Some(Attended::Nothing), 1_300);
+    board.ended(id(2), Some(AttendOutcome::Nothing), 1_300);
     assert_eq!(board.finished(), ["a", "b"]);
     board.deleted("a");
     assert_eq!(board.finished(), ["b"]);
@@ -93,20 +93,20 @@ fn what_came_to_nothing_is_looked_at_again_later() {
         assert!(board.finished().is_empty());
         at - now_ms
     };
-    assert_eq!(end(Some(Attended::Busy), 5_000), 50);
-    assert_eq!(end(Some(Attended::FlushedInPart), 6_000), 1_100);
+    assert_eq!(end(Some(AttendOutcome::Busy), 5_000), 50);
+    assert_eq!(end(Some(AttendOutcome::FlushedInPart), 6_000), 1_100);
     // The backoff grows with each failure.
     assert_eq!(end(None, 10_000), 50);
     assert_eq!(end(None, 11_000), 100);
     assert_eq!(end(None, 12_000), 200);
-    assert_eq!(end(Some(Attended::Busy), 13_000), 50);
+    assert_eq!(end(Some(AttendOutcome::Busy), 13_000), 50);
     assert_eq!(end(None, 14_000), 50, "counted anew");
 }
 
 #[test]
 fn more_than_may_be_seen_to_at_once_waits_for_its_turn_oldest_first() {
     let mut board = board();
-    let most = limits::FOUND_IN_FLIGHT_MAX as u128;
+    let most = limits::FINDER_IN_FLIGHT_MAX as u128;
     for n in 0..most + 5 {
         learn(&mut board, &format!("{n:03}"), &[n], 1_000 - n as u64, 1);
     }
@@ -117,12 +117,12 @@ fn more_than_may_be_seen_to_at_once_waits_for_its_turn_oldest_first() {
         board.began(id(*n), 1);
     }
     assert!(due(&mut board, 5_000).is_empty());
-    board.ended(id(most + 4), Some(Attended::Flushed), 5_000);
+    board.ended(id(most + 4), Some(AttendOutcome::Flushed), 5_000);
     assert_eq!(due(&mut board, 5_000), [4]);
 }
 
-fn listed(keys: &[&str]) -> Vec<Listed> {
-    let listed = |key: &&str| Listed {
+fn listed(keys: &[&str]) -> Vec<ListEntry> {
+    let listed = |key: &&str| ListEntry {
         key: (*key).to_owned(),
         size_bytes: 100,
         last_modified: Timestamp(0),

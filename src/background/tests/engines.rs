@@ -15,9 +15,9 @@ use crate::namespace::{Engine, EngineOptions, World};
 use crate::query::request::{Consistency, Include, Paging, Query, RankBy};
 use crate::runtime::clock::sleep_ms;
 use crate::runtime::{ComputePool, SeededEntropy};
-use crate::store::count::Counting;
+use crate::store::count::CountingLayer;
 use crate::store::object::ObjectBucket;
-use crate::store::{Bucket, CreateOutcome, GetOutcome, Listed, StoreError, StoreKind};
+use crate::store::{Bucket, CreateOutcome, GetOutcome, ListEntry, StoreError, StoreKind};
 use crate::telemetry::Metrics;
 use crate::types::document::{Document, RawValue, WriteBatch};
 use crate::types::{Clock, NamespaceName, Timestamp};
@@ -112,7 +112,7 @@ impl Bucket for Store {
         prefix: &str,
         start_after: Option<&str>,
         limit: Option<usize>,
-    ) -> Result<Vec<Listed>, StoreError> {
+    ) -> Result<Vec<ListEntry>, StoreError> {
         self.check("list", prefix)?;
         let mut listed = self.inner.list(prefix, start_after, limit).await?;
         for one in &mut listed {
@@ -139,7 +139,7 @@ impl Bucket for Store {
 struct Node {
     engine: Engine,
     background: Background,
-    asked: Arc<Counting>,
+    asked: Arc<CountingLayer>,
     metrics: Arc<Metrics>,
 }
 
@@ -148,7 +148,7 @@ fn node(store: &Arc<Store>, seed: u64) -> Node {
 }
 
 fn node_with(store: &Arc<Store>, seed: u64, options: BackgroundOptions) -> Node {
-    let asked = Arc::new(Counting::new(Arc::clone(store) as _));
+    let asked = Arc::new(CountingLayer::new(Arc::clone(store) as _));
     let metrics = Arc::new(Metrics::new().expect("metric names are unique"));
     let world = World {
         bucket: Arc::clone(&asked) as _,

@@ -40,7 +40,7 @@ impl ParquetFile {
             let kind = AttributeType::parse(kind).filter(|kind| *kind != AttributeType::Sparse);
             let kind = kind.ok_or_else(|| {
                 Error::invalid(format!(
-                    "attribute `{name}` of type {} has no column in Parquet: export ndjson or csv",
+                    "attribute `{name}` of type {} cannot be stored in Parquet: export ndjson or csv",
                     options["type"]
                 ))
             })?;

@@ -38,7 +38,7 @@ pub(super) struct ExportArgs {
 type Out = Box<dyn Write + Send>;
 
 /// Writer for the chosen output format.
-enum Sheet {
+enum ExportWriter {
     Lines(Out),
     Table {
         writer: Box<csv::Writer<Out>>,
@@ -52,7 +52,10 @@ pub(super) fn export(args: &ExportArgs) -> Result<()> {
     let name = NamespaceName::parse(&args.namespace)?;
     let n_rows = with_client(&args.target, async |client| all(client, &name, args).await)?;
     if let Some(path) = &args.output {
-        eprintln!("{n_rows} documents of `{name}` are in {}", path.display());
+        eprintln!(
+            "exported {n_rows} documents from `{name}` to {}",
+            path.display()
+        );
     }
     Ok(())
 }
@@ -61,7 +64,7 @@ async fn all(client: &Client, name: &NamespaceName, args: &ExportArgs) -> Result
     let path = format!("/v1/namespaces/{name}/schema");
     let schema = client.ask("GET", &path, None).await?;
     let schema = schema.as_object().cloned().unwrap_or_default();
-    let mut sheet = sheet(args, &schema)?;
+    let mut output = output(args, &schema)?;
     let path = format!("/v2/namespaces/{name}/query");
     let mut body = json!({
         "rank_by": ["id", "asc"], "limit": PAGE_ROWS, "include_attributes": true, "cursor": true,
@@ -77,13 +80,13 @@ async fn all(client: &Client, name: &NamespaceName, args: &ExportArgs) -> Result
             _ => Vec::new(),
         };
         n_rows += rows.len() as u64;
-        sheet.write(&rows)?;
+        output.write(&rows)?;
         match page["next_cursor"].take() {
             Value::String(next) => body["cursor"] = json!(next),
             _ => break,
         }
     }
-    sheet.finish()?;
+    output.finish()?;
     if let Some(path) = &args.output {
         let beside = format!("{}{SCHEMA_SUFFIX}", path.display());
         let text = format!("{:#}\n", Value::Object(schema));
@@ -92,7 +95,7 @@ async fn all(client: &Client, name: &NamespaceName, args: &ExportArgs) -> Result
     Ok(n_rows)
 }
 
-fn sheet(args: &ExportArgs, schema: &Map<String, Value>) -> Result<Sheet> {
+fn output(args: &ExportArgs, schema: &Map<String, Value>) -> Result<ExportWriter> {
     let ending = args
         .output
         .as_ref()
@@ -108,7 +111,7 @@ fn sheet(args: &ExportArgs, schema: &Map<String, Value>) -> Result<Sheet> {
         })
     };
     match format {
-        "ndjson" | "jsonl" | "json" => Ok(Sheet::Lines(open()?)),
+        "ndjson" | "jsonl" | "json" => Ok(ExportWriter::Lines(open()?)),
         "csv" => {
             let columns: Vec<String> = ["id".to_owned()]
                 .into_iter()
@@ -116,16 +119,19 @@ fn sheet(args: &ExportArgs, schema: &Map<String, Value>) -> Result<Sheet> {
                 .collect();
             let mut writer = Box::new(csv::Writer::from_writer(open()?));
             writer.write_record(&columns).map_err(broken)?;
-            Ok(Sheet::Table { writer, columns })
+            Ok(ExportWriter::Table { writer, columns })
         }
-        "parquet" => Ok(Sheet::Parquet(Box::new(ParquetFile::new(open()?, schema)?))),
+        "parquet" => Ok(ExportWriter::Parquet(Box::new(ParquetFile::new(
+            open()?,
+            schema,
+        )?))),
         other => Err(Error::invalid(format!(
             "--format: expected ndjson, csv or parquet, found `{other}`"
         ))),
     }
 }
 
-impl Sheet {
+impl ExportWriter {
     fn write(&mut self, rows: &[Value]) -> Result<()> {
         match self {
             Self::Lines(file) => {
@@ -167,5 +173,5 @@ fn unwritable(path: &Path, error: std::io::Error) -> Error {
 }
 
 fn broken(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error {
-    Error::unavailable("the file cannot be written further").with_source(error)
+    Error::unavailable("cannot write the output").with_source(error)
 }

@@ -40,8 +40,8 @@ pub(super) struct TopArgs {
 pub(super) fn top(args: &TopArgs) -> Result<()> {
     store::open::provide_tls();
     let client = reqwest::Client::builder().timeout(TIMEOUT).build();
-    let client =
-        client.map_err(|error| Error::internal("cannot make an HTTP client").with_source(error))?;
+    let client = client
+        .map_err(|error| Error::internal("cannot create an HTTP client").with_source(error))?;
     let url = args.server.url().trim_end_matches("/metrics").to_owned();
     let clock = SystemClock::new();
     wire::runtime()?.block_on(async {

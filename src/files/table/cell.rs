@@ -83,7 +83,7 @@ fn ungrouped(whole: &str, group: char) -> Option<String> {
 }
 
 /// Pairs of localized boolean literals that spreadsheets write.
-const TRUTHS: [(&str, &str); 10] = [
+const BOOLEAN_LITERALS: [(&str, &str); 10] = [
     ("true", "false"),
     ("yes", "no"),
     ("wahr", "falsch"),
@@ -98,7 +98,7 @@ const TRUTHS: [(&str, &str); 10] = [
 
 /// Parses a boolean using the literals at index `pair`.
 pub(super) fn truth(text: &str, pair: usize) -> Option<bool> {
-    let (yes, no) = TRUTHS.get(pair)?;
+    let (yes, no) = BOOLEAN_LITERALS.get(pair)?;
     let text = text.to_lowercase();
     (text == *yes)
         .then_some(true)
@@ -107,7 +107,7 @@ pub(super) fn truth(text: &str, pair: usize) -> Option<bool> {
 
 /// The number of literal pairs.
 pub(super) fn truths() -> usize {
-    TRUTHS.len()
+    BOOLEAN_LITERALS.len()
 }
 
 /// Order of day, month and year.

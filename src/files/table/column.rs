@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::cell::{self, DateOrder, Style};
-use super::{Heading, Row, Told, shown};
+use super::{Heading, Row, TableOptions, shown};
 use crate::error::{Error, Result};
 use crate::rows::raw;
 use crate::types::document::RawValue;
@@ -134,29 +134,29 @@ pub(super) fn settle(
     names: &[Heading],
     rows: &[Row],
     separator: u8,
-    told: &Told,
+    options: &TableOptions,
     notes: &mut Vec<String>,
 ) -> Result<(Vec<Column>, Style)> {
-    let style = style(names, rows, separator, told)?;
+    let style = style(names, rows, separator, options)?;
     let mut columns = Vec::with_capacity(names.len());
     for (at, name) in names.iter().enumerate() {
         let (name, is_id) = name.clone().unwrap_or_else(|| (Arc::from(""), false));
         let cells = move || rows.iter().map(move |row| row.cell(at));
         let known = match is_id {
-            true => told.text_ids.map(|is_text| match is_text {
+            true => options.text_ids.map(|is_text| match is_text {
                 true => Kind::Text,
                 false => Kind::Int,
             }),
-            false => told
+            false => options
                 .types
                 .get(&*name)
-                .and_then(|kind| known_kind(*kind, cells, told)),
+                .and_then(|kind| known_kind(*kind, cells, options)),
         };
         let kind = match known {
             Some(kind) => kind,
             // Reject a stray row, such as a trailing total, rather than turn all ids into strings.
             None if is_id && mostly_integers(cells, style) => Kind::Int,
-            None => found_kind(&name, cells, style, told, notes),
+            None => found_kind(&name, cells, style, options, notes),
         };
         columns.push(Column {
             is_empty: name.is_empty(),
@@ -176,7 +176,7 @@ pub(super) fn settle(
 fn known_kind<'a, I: Iterator<Item = &'a str>>(
     kind: AttributeType,
     cells: impl Fn() -> I,
-    told: &Told,
+    options: &TableOptions,
 ) -> Option<Kind> {
     match kind {
         AttributeType::Scalar(ScalarType::String | ScalarType::Uuid) | AttributeType::Bytes => {
@@ -186,7 +186,7 @@ fn known_kind<'a, I: Iterator<Item = &'a str>>(
         AttributeType::Scalar(ScalarType::Float) => Some(Kind::Float),
         AttributeType::Scalar(ScalarType::Bool) => Some(Kind::Bool(truth_of(&cells).unwrap_or(0))),
         AttributeType::Scalar(ScalarType::Datetime) => {
-            Some(date_of(&cells, told).map_or(Kind::Text, Kind::Date))
+            Some(date_of(&cells, options).map_or(Kind::Text, Kind::Date))
         }
         AttributeType::Array(_)
         | AttributeType::ArrayUnknown
@@ -199,7 +199,7 @@ fn found_kind<'a, I: Iterator<Item = &'a str>>(
     name: &str,
     cells: impl Fn() -> I,
     style: Style,
-    told: &Told,
+    options: &TableOptions,
     notes: &mut Vec<String>,
 ) -> Kind {
     let said = || cells().filter(|cell| !is_missing(cell));
@@ -222,7 +222,7 @@ fn found_kind<'a, I: Iterator<Item = &'a str>>(
     if let Some(pair) = truth_of(&cells) {
         return Kind::Bool(pair);
     }
-    if let Some(order) = date_of(&cells, told) {
+    if let Some(order) = date_of(&cells, options) {
         return Kind::Date(order);
     }
     if all(Kind::Date(DateOrder::DayMonthYear)) {
@@ -252,7 +252,7 @@ fn found_kind<'a, I: Iterator<Item = &'a str>>(
             > said().count()
     {
         notes.push(format!(
-            "column `{name}` is text, since `{}` is no number as the others are",
+            "column `{name}` is text, since `{}` is not a number, unlike most of its values",
             shown(odd.trim())
         ));
     }
@@ -289,7 +289,7 @@ fn truth_of<'a, I: Iterator<Item = &'a str>>(cells: &impl Fn() -> I) -> Option<u
 /// The date order of a column; `None` if a cell is not a date or the order is ambiguous.
 fn date_of<'a, I: Iterator<Item = &'a str>>(
     cells: &impl Fn() -> I,
-    told: &Told,
+    options: &TableOptions,
 ) -> Option<DateOrder> {
     let fits = |order: DateOrder| {
         let mut dates = cells().map(str::trim).filter(|cell| !cell.is_empty());
@@ -303,7 +303,7 @@ fn date_of<'a, I: Iterator<Item = &'a str>>(
         return Some(DateOrder::YearMonthDay);
     }
     match (fits(DateOrder::DayMonthYear), fits(DateOrder::MonthDayYear)) {
-        (true, true) => told.day_first.map(|day_first| match day_first {
+        (true, true) => options.day_first.map(|day_first| match day_first {
             true => DateOrder::DayMonthYear,
             false => DateOrder::MonthDayYear,
         }),
@@ -314,31 +314,31 @@ fn date_of<'a, I: Iterator<Item = &'a str>>(
 }
 
 /// Infers the number format from the unambiguous columns.
-fn style(names: &[Heading], rows: &[Row], separator: u8, told: &Told) -> Result<Style> {
-    match told.decimal {
+fn style(names: &[Heading], rows: &[Row], separator: u8, options: &TableOptions) -> Result<Style> {
+    match options.decimal {
         Some(',') => return Ok(Style::Comma),
         Some(_) => return Ok(Style::Point),
         None => {}
     }
     let text = AttributeType::Scalar(ScalarType::String);
-    let is_text = |name: &str| told.types.get(name) == Some(&text);
+    let is_text = |name: &str| options.types.get(name) == Some(&text);
     let (mut has_commas, mut doubtful) = (false, None);
     for (at, name) in names.iter().enumerate() {
         if name.as_ref().is_none_or(|(name, _)| is_text(name)) {
             continue;
         }
         match style_of(at, rows) {
-            Shown::Point => return Ok(Style::Point),
-            Shown::Comma => has_commas = true,
-            Shown::Either(cell) => doubtful = doubtful.or(Some(cell)),
-            Shown::Nothing => {}
+            StyleEvidence::Point => return Ok(Style::Point),
+            StyleEvidence::Comma => has_commas = true,
+            StyleEvidence::Either(cell) => doubtful = doubtful.or(Some(cell)),
+            StyleEvidence::Nothing => {}
         }
     }
     match doubtful {
         _ if has_commas => Ok(Style::Comma),
         // Comma-separated files use a decimal point; semicolon-separated ones may use either.
         Some((cell, line)) if separator == b';' => Err(Error::invalid(format!(
-            "line {line}: `{}` may be a number with a fraction or with thousands: tell the sign before fractions (`decimal`, \
+            "line {line}: `{}` is an ambiguous number: specify the decimal separator (`decimal`, \
              `.` or `,`)",
             shown(&cell)
         ))),
@@ -347,7 +347,7 @@ fn style(names: &[Heading], rows: &[Row], separator: u8, told: &Told) -> Result<
 }
 
 /// A column's evidence for the number format.
-enum Shown {
+enum StyleEvidence {
     Nothing,
     Point,
     Comma,
@@ -355,7 +355,7 @@ enum Shown {
     Either((String, u64)),
 }
 
-fn style_of(at: usize, rows: &[Row]) -> Shown {
+fn style_of(at: usize, rows: &[Row]) -> StyleEvidence {
     let (mut fits, mut differs) = ([true; 2], None);
     for row in rows {
         let cell = row.cell(at).trim();
@@ -367,16 +367,16 @@ fn style_of(at: usize, rows: &[Row]) -> Shown {
             *fits &= read.is_some();
         }
         if fits == [false; 2] {
-            return Shown::Nothing;
+            return StyleEvidence::Nothing;
         }
         if read[0] != read[1] && differs.is_none() {
             differs = Some((cell.to_owned(), row.line));
         }
     }
     match (fits, differs) {
-        ([true, false], _) => Shown::Point,
-        ([false, true], _) => Shown::Comma,
-        (_, Some(cell)) => Shown::Either(cell),
-        _ => Shown::Nothing,
+        ([true, false], _) => StyleEvidence::Point,
+        ([false, true], _) => StyleEvidence::Comma,
+        (_, Some(cell)) => StyleEvidence::Either(cell),
+        _ => StyleEvidence::Nothing,
     }
 }

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use csv::{ByteRecord, ReaderBuilder};
 
-use super::{Failure, Names, Piece, Waiting, shown};
+use super::{Failure, Names, Piece, PieceBuffer, shown};
 use crate::error::{Error, Result};
 use crate::types::AttributeType;
 use crate::types::document::{AttributeSpec, Document, RawValue, SchemaSpec};
@@ -34,7 +34,7 @@ pub(super) fn number(text: &str) -> Option<RawValue> {
 
 /// Options for reading a table. Anything unspecified is inferred.
 #[derive(Debug, Clone, Default)]
-pub struct Told {
+pub struct TableOptions {
     /// Column renames and the id column.
     pub names: Names,
     /// Known types, by attribute name.
@@ -52,8 +52,8 @@ pub struct Told {
 /// Incremental table reader. Expects UTF-8.
 #[derive(Debug)]
 pub struct Table {
-    told: Told,
-    waiting: Waiting,
+    options: TableOptions,
+    waiting: PieceBuffer,
     layout: Option<Layout>,
     /// Lines consumed so far.
     lines: u64,
@@ -75,10 +75,10 @@ struct Layout {
 
 impl Table {
     /// Creates a reader.
-    pub fn new(told: Told) -> Self {
+    pub fn new(options: TableOptions) -> Self {
         Self {
-            told,
-            waiting: Waiting::default(),
+            options,
+            waiting: PieceBuffer::default(),
             layout: None,
             lines: 0,
             rows: 0,
@@ -138,20 +138,18 @@ impl Table {
     /// Infers the layout, and removes the header and the rows above it.
     fn settle(&mut self, separator: u8, rows: &mut Vec<Row>) -> Result<Layout> {
         let Some(header_at) = sniff::header(rows) else {
-            return Err(Error::invalid(
-                "the table is empty: expected a row with the names of its columns",
-            ));
+            return Err(Error::invalid("the table is empty: expected a header row"));
         };
         let header = rows[header_at].clone();
         if rows[..header_at].iter().any(|row| !row.is_empty()) {
-            let note = format!("the names of the columns are on line {}", header.line);
+            let note = format!("the header is on line {}", header.line);
             self.notes
-                .push(format!("{note}: what stands above was passed over"));
+                .push(format!("{note}: earlier lines were skipped"));
         }
         rows.drain(..=header_at);
         let names = self.names(&header, rows)?;
         let (columns, style) =
-            column::settle(&names, rows, separator, &self.told, &mut self.notes)?;
+            column::settle(&names, rows, separator, &self.options, &mut self.notes)?;
         let mut names = header.record.iter().skip(1).peekable();
         Ok(Layout {
             separator,
@@ -168,9 +166,9 @@ impl Table {
         let found: Vec<&str> = (0..n_columns).map(trimmed).collect();
         let place = format!("line {}", header.line);
         let ids = self
-            .told
+            .options
             .names
-            .ids_among(&found, self.told.numbered, &place)?;
+            .ids_among(&found, self.options.numbered, &place)?;
         let mut seen = BTreeSet::new();
         let mut names = Vec::with_capacity(n_columns);
         for at in 0..n_columns {
@@ -184,7 +182,7 @@ impl Table {
                     continue;
                 }
                 "" => format!("column_{}", at + 1).into(),
-                name => self.as_known(self.told.names.of(&Arc::from(name))),
+                name => self.as_known(self.options.names.of(&Arc::from(name))),
             };
             if !seen.insert(Arc::clone(&name)) {
                 return Err(Error::invalid(format!(
@@ -199,7 +197,7 @@ impl Table {
 
     /// Resolves a column name to an existing attribute, ignoring case if the match is unique.
     fn as_known(&self, name: Arc<str>) -> Arc<str> {
-        let types = &self.told.types;
+        let types = &self.options.types;
         if types.contains_key(&*name) {
             return name;
         }
@@ -236,7 +234,7 @@ fn document(layout: &Layout, row: &Row, number: u64) -> std::result::Result<Docu
     let surplus = (columns.len()..row.record.len()).find(|at| !row.cell(*at).trim().is_empty());
     if let Some(at) = surplus {
         return Err(format!(
-            "expected {} columns, found {}: a text with the separator in it needs quotes",
+            "expected {} columns, found {}: quote values that contain the separator",
             columns.len(),
             at + 1
         ));

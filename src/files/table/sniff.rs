@@ -12,7 +12,7 @@ const SAMPLE_ROWS: usize = 50;
 
 /// Picks the separator that splits the most rows into the same number of cells.
 pub(super) fn separator(text: &[u8]) -> u8 {
-    if let Some(told) = told_separator(text) {
+    if let Some(told) = declared_separator(text) {
         return told;
     }
     let sample = &text[..text.len().min(SAMPLE_BYTES)];
@@ -30,7 +30,7 @@ pub(super) fn separator(text: &[u8]) -> u8 {
 }
 
 /// Parses the `sep=;` directive that spreadsheets write on the first line.
-fn told_separator(text: &[u8]) -> Option<u8> {
+fn declared_separator(text: &[u8]) -> Option<u8> {
     match text.get(..5)? {
         [b's' | b'S', b'e' | b'E', b'p' | b'P', b'=', separator] => Some(*separator),
         _ => None,

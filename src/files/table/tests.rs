@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::*;
 
-fn read(text: &str, told: Told) -> Result<(Vec<Value>, Table, Vec<Failure>)> {
+fn read(text: &str, told: TableOptions) -> Result<(Vec<Value>, Table, Vec<Failure>)> {
     let mut table = Table::new(told);
     table.push(text.as_bytes());
     let (mut rows, mut failures) = (Vec::new(), Vec::new());
@@ -36,7 +36,7 @@ fn value(raw: &RawValue) -> Value {
 }
 
 fn rows(text: &str) -> Vec<Value> {
-    let (rows, _, failures) = read(text, Told::default()).expect("a table");
+    let (rows, _, failures) = read(text, TableOptions::default()).expect("a table");
     assert_eq!(failures, [], "{text}");
     rows
 }
@@ -112,7 +112,7 @@ fn types_are_those_that_all_cells_of_a_column_have() {
         let lines = cells.iter().enumerate();
         let lines = lines.map(|(at, cell)| format!("{at},\"{}\"\n", cell.replace('"', "\"\"")));
         let text = format!("id,c\n{}", lines.collect::<String>());
-        let (_, table, _) = read(&text, Told::default()).expect("a table");
+        let (_, table, _) = read(&text, TableOptions::default()).expect("a table");
         let schema = table.schema();
         schema
             .attributes
@@ -149,23 +149,23 @@ fn types_are_those_that_all_cells_of_a_column_have() {
 #[test]
 fn what_can_be_read_in_two_ways_is_told_with_what_settles_it() {
     let dates = "id,on\n1,3/4/2024\n2,5/6/2024\n";
-    let (found, table, _) = read(dates, Told::default()).expect("a table");
+    let (found, table, _) = read(dates, TableOptions::default()).expect("a table");
     assert_eq!(found[0]["on"], "3/4/2024");
     assert!(table.notes()[0].contains("`dates`"), "{:?}", table.notes());
     for (day_first, iso) in [(true, "2024-04-03"), (false, "2024-03-04")] {
-        let told = Told {
+        let told = TableOptions {
             day_first: Some(day_first),
-            ..Told::default()
+            ..TableOptions::default()
         };
         assert_eq!(read(dates, told).expect("a table").0[0]["on"], iso);
     }
     let numbers = "id;n\n1;1.234\n2;5.678\n";
-    let error = read(numbers, Told::default()).expect_err("in doubt");
+    let error = read(numbers, TableOptions::default()).expect_err("in doubt");
     assert!(error.message().contains("line 2: `1.234`"), "{error}");
     for (decimal, n) in [('.', json!(1.234)), (',', json!(1234))] {
-        let told = Told {
+        let told = TableOptions {
             decimal: Some(decimal),
-            ..Told::default()
+            ..TableOptions::default()
         };
         assert_eq!(read(numbers, told).expect("a table").0[0]["n"], n);
     }
@@ -174,7 +174,7 @@ fn what_can_be_read_in_two_ways_is_told_with_what_settles_it() {
         ("id,n,n\n1,2,3\n", "two columns on line 1 are named `n`"),
         ("", ""),
     ] {
-        match read(text, Told::default()) {
+        match read(text, TableOptions::default()) {
             Err(error) => assert!(error.message().contains(part), "{error}"),
             Ok((rows, ..)) => assert!(rows.is_empty() && part.is_empty(), "{text}"),
         }
@@ -184,9 +184,9 @@ fn what_can_be_read_in_two_ways_is_told_with_what_settles_it() {
 #[test]
 fn row_that_does_not_fit_is_told_by_its_line_and_harms_no_other() {
     let text = "id,n,t\n1,1,\"two\nlines\"\n2,2,b\n3,x,c\n,4,d\n5,5,e,f\n6,6,g\n";
-    let told = Told {
+    let told = TableOptions {
         types: [("n".to_owned(), AttributeType::parse("int").expect("a type"))].into(),
-        ..Told::default()
+        ..TableOptions::default()
     };
     let (rows, _, failures) = read(text, told).expect("a table");
     let ids: Vec<&Value> = rows.iter().map(|row| &row["id"]).collect();
@@ -194,7 +194,7 @@ fn row_that_does_not_fit_is_told_by_its_line_and_harms_no_other() {
     assert_eq!(rows[0]["t"], "two\nlines");
     let told: Vec<(u64, bool)> = failures
         .iter()
-        .zip(["expected an integer, found `x`", "no id", "needs quotes"])
+        .zip(["expected an integer, found `x`", "no id", "quote values"])
         .map(|(failure, part)| (failure.line, failure.error.contains(part)))
         .collect();
     assert_eq!(told, [(5, true), (6, true), (7, true)], "{failures:?}");
@@ -202,7 +202,8 @@ fn row_that_does_not_fit_is_told_by_its_line_and_harms_no_other() {
 
 #[test]
 fn sum_below_a_table_is_refused_and_makes_no_text_of_the_ids() {
-    let (rows, _, failures) = read("id,n\n1,5\n2,6\nTotal,11\n", Told::default()).expect("a table");
+    let (rows, _, failures) =
+        read("id,n\n1,5\n2,6\nTotal,11\n", TableOptions::default()).expect("a table");
     assert_eq!(rows, [json!({"id": 1, "n": 5}), json!({"id": 2, "n": 6})]);
     assert_eq!(failures[0].line, 4);
     assert!(failures[0].error.contains("found `Total`"), "{failures:?}");
@@ -210,23 +211,23 @@ fn sum_below_a_table_is_refused_and_makes_no_text_of_the_ids() {
 
 #[test]
 fn one_word_among_numbers_is_told() {
-    let (_, table, _) = read("id,n\n1,5\n2,$6\n3,7\n", Told::default()).expect("a table");
+    let (_, table, _) = read("id,n\n1,5\n2,$6\n3,7\n", TableOptions::default()).expect("a table");
     let told = table.notes()[0].clone();
-    assert!(told.contains("`$6` is no number"), "{told}");
-    let (_, table, _) = read("id,n\n1,$5\n2,$6\n", Told::default()).expect("a table");
+    assert!(told.contains("`$6` is not a number"), "{told}");
+    let (_, table, _) = read("id,n\n1,$5\n2,$6\n", TableOptions::default()).expect("a table");
     let told = table.notes()[0].clone();
     assert!(told.contains("have units (`$5`)"), "{told}");
 }
 
 #[test]
 fn columns_mean_the_attributes_that_are_there_whatever_the_case_of_their_letters() {
-    let told = Told {
+    let told = TableOptions {
         types: [(
             "name".to_owned(),
             AttributeType::parse("string").expect("a type"),
         )]
         .into(),
-        ..Told::default()
+        ..TableOptions::default()
     };
     let (rows, ..) = read("Id,NAME\n1,x\n", told).expect("a table");
     assert_eq!(rows, [json!({"id": 1, "name": "x"})]);
@@ -249,7 +250,7 @@ fn pieces_end_with_rows_though_cells_have_line_breaks() {
     for id in 0..9_000 {
         text.push_str(&row.replace("{}", &id.to_string()));
     }
-    let mut table = Table::new(Told::default());
+    let mut table = Table::new(TableOptions::default());
     let (mut n_pieces, mut ids) = (0, Vec::new());
     for part in text.as_bytes().chunks(700_000) {
         table.push(part);

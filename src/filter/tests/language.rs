@@ -296,7 +296,7 @@ fn pattern_elsewhere_or_invalid_is_refused() {
         ),
         (
             json!(["string", "Regex", "(a{1000}){1000}"]),
-            "compiled it is larger than 262144 bytes",
+            "compiled pattern is larger than 262144 bytes",
         ),
         (
             json!(["string", "Glob", "[a"]),

@@ -99,16 +99,16 @@ fn build(
 /// Processes the two halves of a range in parallel at low priority, because ingestion waits for the result.
 struct Halves;
 
-impl build::Parts for Halves {
+impl build::RangeExecutor for Halves {
     fn run<T: Send>(&self, end: usize, work: impl Fn(Range<usize>) -> T + Sync) -> Vec<T> {
         let half = end / 2;
-        let (last, first) = at_once(&|| work(half..end), || work(0..half));
+        let (last, first) = in_parallel(&|| work(half..end), || work(0..half));
         vec![first, last]
     }
 }
 
 /// Runs two closures in parallel, the first on a new thread; serially if no thread can be spawned.
-pub(super) fn at_once<A: Send, B>(
+pub(super) fn in_parallel<A: Send, B>(
     beside: &(impl Fn() -> A + Sync),
     here: impl FnOnce() -> B,
 ) -> (A, B) {

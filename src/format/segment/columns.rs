@@ -124,7 +124,7 @@ impl ColumnRead {
         };
         match decoder
             .try_decode()
-            .map_err(|error| undecoded(&self.key, error))?
+            .map_err(|error| decode_error(&self.key, error))?
         {
             DecodeResult::NeedsData(ranges) => Ok(ColumnStep::Need(ranges)),
             DecodeResult::Data(batch) => {
@@ -149,14 +149,14 @@ impl ColumnRead {
             });
         if !fits {
             return Err(Error::internal(format!(
-                "bytes of `{}` do not fit the ranges they were read for",
+                "bytes of `{}` do not match the requested ranges",
                 self.key
             )));
         }
         match &mut self.decoder {
             Some(decoder) => decoder
                 .push_ranges(ranges, bytes)
-                .map_err(|error| undecoded(&self.key, error)),
+                .map_err(|error| decode_error(&self.key, error)),
             None => Ok(()),
         }
     }
@@ -172,8 +172,11 @@ impl ColumnRead {
         let options = RecordBatchOptions::new().with_row_count(Some(count));
         RecordBatch::try_new_with_options(Arc::clone(&self.schema), columns, &options).map_err(
             |error| {
-                Error::corrupted(format!("object `{}` is damaged: rows do not fit", self.key))
-                    .with_source(error)
+                Error::corrupted(format!(
+                    "object `{}` is damaged: rows do not match the schema",
+                    self.key
+                ))
+                .with_source(error)
             },
         )
     }
@@ -216,7 +219,7 @@ fn decoder(
     }
     builder
         .build()
-        .map_err(|error| undecoded(footer.key(), error))
+        .map_err(|error| decode_error(footer.key(), error))
 }
 
 /// Converts row numbers to runs of selected and skipped rows.
@@ -240,9 +243,9 @@ fn selection(rows: &[u32], n_rows: u32) -> RowSelection {
     RowSelection::from(selectors)
 }
 
-fn undecoded(key: &str, error: parquet::errors::ParquetError) -> Error {
+fn decode_error(key: &str, error: parquet::errors::ParquetError) -> Error {
     Error::corrupted(format!(
-        "object `{key}` is damaged: its columns do not decode"
+        "object `{key}` is damaged: cannot decode its columns"
     ))
     .with_detail("object", key)
     .with_source(error)

@@ -20,7 +20,7 @@ use super::vectors::VectorPages;
 use crate::error::Result;
 use crate::format::frame::{self, Cursor, ObjectKind, corrupt};
 use crate::format::json;
-use crate::index::{AttributeIndex, Indexed, Section, SparseIndex, TextIndex, TextSection};
+use crate::index::{AttributeIndex, IndexCoverage, Section, SparseIndex, TextIndex, TextSection};
 use crate::types::{AttrId, AttributeType, DocId, FooterRef, IdKind, Stats, limits};
 
 /// Names of sections and parts. Per-attribute names end in the attribute number.
@@ -377,11 +377,11 @@ impl Footer {
     }
 
     /// Returns an attribute's filter index, or the reason it has none.
-    pub fn indexed(&self, attr: AttrId) -> Indexed {
+    pub fn indexed(&self, attr: AttrId) -> IndexCoverage {
         match (self.attributes.get(&attr), self.column(attr)) {
-            (Some(index), _) => Indexed::By(Arc::clone(index)),
-            (None, Some(column)) if column.nulls < u64::from(self.rows) => Indexed::Not,
-            (None, _) => Indexed::Absent,
+            (Some(index), _) => IndexCoverage::By(Arc::clone(index)),
+            (None, Some(column)) if column.nulls < u64::from(self.rows) => IndexCoverage::Not,
+            (None, _) => IndexCoverage::Absent,
         }
     }
 

@@ -90,12 +90,7 @@ impl IdFilter {
     pub(super) fn decode(key: &str, part: &[u8]) -> Result<Self> {
         let legal = !part.is_empty() && part.len().is_multiple_of(FILTER_BLOCK_BYTES);
         if !legal {
-            return Err(corrupt(
-                key,
-                "filter of ids",
-                "blocks of 32 bytes",
-                part.len(),
-            ));
+            return Err(corrupt(key, "id filter", "blocks of 32 bytes", part.len()));
         }
         let mut cursor = Cursor::new(key, part);
         let mut words = vec![[0; 8]; part.len() / FILTER_BLOCK_BYTES];
@@ -115,7 +110,7 @@ fn masks(hash: u64) -> impl Iterator<Item = u32> {
 
 /// The first id and byte range of an id block.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Place {
+struct BlockMeta {
     first: DocId,
     range: Range<u64>,
 }
@@ -145,7 +140,7 @@ pub struct RowIdRead {
 pub(super) struct IdDirectory {
     pub(super) kind: IdKind,
     pub(super) filter: IdFilter,
-    places: Vec<Place>,
+    places: Vec<BlockMeta>,
 }
 
 impl IdDirectory {
@@ -237,7 +232,7 @@ impl IdDirectory {
         filter: &[u8],
     ) -> Result<Self> {
         let mut cursor = Cursor::new(key, directory);
-        let mut places: Vec<Place> = Vec::new();
+        let mut places: Vec<BlockMeta> = Vec::new();
         let mut start = section.start;
         while !cursor.is_empty() {
             let bytes = u64::from(cursor.u32()?);
@@ -248,7 +243,7 @@ impl IdDirectory {
             }
             let range = start..start.saturating_add(bytes);
             start = range.end;
-            places.push(Place { first, range });
+            places.push(BlockMeta { first, range });
         }
         if places.is_empty() || start != section.end {
             return Err(corrupt(key, "end of the last id block", section.end, start));
@@ -261,12 +256,12 @@ impl IdDirectory {
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
-        let text = |place: &Place| match &place.first {
+        let text = |place: &BlockMeta| match &place.first {
             DocId::String(id) => id.len(),
             _ => 0,
         };
         self.filter.words.len() * FILTER_BLOCK_BYTES
-            + self.places.len() * size_of::<Place>()
+            + self.places.len() * size_of::<BlockMeta>()
             + self.places.iter().map(text).sum::<usize>()
     }
 }
@@ -339,7 +334,7 @@ impl OpenBlock {
         self.rows.push(row);
     }
 
-    fn close(&mut self, kind: IdKind, at: u64, section: &mut Vec<u8>, places: &mut Vec<Place>) {
+    fn close(&mut self, kind: IdKind, at: u64, section: &mut Vec<u8>, places: &mut Vec<BlockMeta>) {
         let Some(first) = self.first.take() else {
             return;
         };
@@ -352,7 +347,7 @@ impl OpenBlock {
         section.extend_from_slice(&block.ids);
         section.extend(block.rows.iter().flat_map(|row| row.to_le_bytes()));
         let range = start..at + section.len() as u64;
-        places.push(Place { first, range });
+        places.push(BlockMeta { first, range });
     }
 }
 

@@ -93,7 +93,7 @@ impl Cursor<'_> {
             (self.at, self.row) = (self.at + 1, row.saturating_add(1));
             if self.last.as_ref().is_some_and(|last| *last >= id) {
                 return Err(Error::corrupted(format!(
-                    "segment {}: expected ids that ascend, found `{id}` in row {row} out of order",
+                    "segment {}: expected ascending ids, found `{id}` in row {row} out of order",
                     self.source.name
                 )));
             }
@@ -115,8 +115,12 @@ pub fn plan_merge(sources: &[MergeSource], parts: u64) -> Result<Vec<MergePart>>
     // Ordered by id, then input, so that duplicate ids are adjacent.
     let mut next: BinaryHeap<Reverse<(DocId, u16, u32)>> = BinaryHeap::new();
     for (input, cursor) in cursors.iter_mut().enumerate() {
-        let input = u16::try_from(input)
-            .map_err(|_| Error::internal(format!("a merge of {} segments", sources.len())))?;
+        let input = u16::try_from(input).map_err(|_| {
+            Error::internal(format!(
+                "merge inputs: expected at most 65536, found {}",
+                sources.len()
+            ))
+        })?;
         if let Some((id, row)) = cursor.next()? {
             next.push(Reverse((id, input, row)));
         }
@@ -135,7 +139,7 @@ pub fn plan_merge(sources: &[MergeSource], parts: u64) -> Result<Vec<MergePart>>
         {
             let name = |input: u16| sources.get(usize::from(input)).map_or("", |one| &one.name);
             return Err(Error::corrupted(format!(
-                "segments {} and {}: expected ids that live once, found `{id}` in both",
+                "segments {} and {}: expected unique live ids, found `{id}` in both",
                 name(*other),
                 name(input)
             )));

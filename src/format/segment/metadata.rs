@@ -23,7 +23,7 @@ use crate::types::{AttrId, AttributeSchema};
 
 /// The rows and end offset of a column page.
 #[derive(Debug, Clone)]
-pub(super) struct PagePlace {
+pub(super) struct PageExtent {
     pub(super) rows: Range<u32>,
     pub(super) end: u64,
 }
@@ -45,30 +45,24 @@ pub(super) fn tail_start(key: &str, file: &Bytes) -> Result<u64> {
     });
     starts
         .min()
-        .ok_or_else(|| corrupt(key, "index of pages", "one", "none"))
+        .ok_or_else(|| corrupt(key, "page index", "one", "none"))
 }
 
 /// Decodes the trailing metadata of a Parquet file of `file_bytes`. The caller must have verified the bytes.
 pub(super) fn decode(key: &str, file_bytes: u64, tail: Bytes) -> Result<ArrowReaderMetadata> {
-    let undecoded = |error: ParquetError| {
-        corrupt(
-            key,
-            "metadata of Parquet",
-            "a footer with an index of pages",
-            error,
-        )
-    };
+    let decode_error =
+        |error: ParquetError| corrupt(key, "Parquet metadata", "a footer with a page index", error);
     let start = file_bytes
         .checked_sub(tail.len() as u64)
-        .ok_or_else(|| corrupt(key, "metadata of Parquet", file_bytes, tail.len()))?;
+        .ok_or_else(|| corrupt(key, "Parquet metadata", file_bytes, tail.len()))?;
     let mut decoder = ParquetMetaDataPushDecoder::try_new(file_bytes)
-        .map_err(undecoded)?
+        .map_err(decode_error)?
         .with_offset_index_policy(PageIndexPolicy::Required)
         .with_column_index_policy(PageIndexPolicy::Skip);
     decoder
         .push_range(start..file_bytes, tail)
-        .map_err(undecoded)?;
-    match decoder.try_decode().map_err(undecoded)? {
+        .map_err(decode_error)?;
+    match decoder.try_decode().map_err(decode_error)? {
         DecodeResult::Data(metadata) => {
             if !metadata.row_groups().iter().enumerate().all(|(at, group)| {
                 let pages = metadata.page_index_for_row_group(at);
@@ -80,18 +74,18 @@ pub(super) fn decode(key: &str, file_bytes: u64, tail: Bytes) -> Result<ArrowRea
                     })
                 })
             }) {
-                return Err(corrupt(key, "index of pages", "pages in order", "others"));
+                return Err(corrupt(key, "page index", "pages in order", "others"));
             }
             ArrowReaderMetadata::try_new(Arc::new(metadata), ArrowReaderOptions::new())
-                .map_err(undecoded)
+                .map_err(decode_error)
         }
         DecodeResult::NeedsData(ranges) => Err(corrupt(
             key,
-            "metadata of Parquet",
+            "Parquet metadata",
             format_args!("all from offset {start}"),
-            format_args!("a need for {ranges:?}"),
+            format_args!("a request for {ranges:?}"),
         )),
-        DecodeResult::Finished => Err(corrupt(key, "metadata of Parquet", "some", "none")),
+        DecodeResult::Finished => Err(corrupt(key, "Parquet metadata", "some", "none")),
     }
 }
 
@@ -203,7 +197,7 @@ pub(super) fn pages(
     metadata: &ParquetMetaData,
     attr: AttrId,
     root: usize,
-) -> Result<Vec<PagePlace>> {
+) -> Result<Vec<PageExtent>> {
     let strange = || {
         corrupt(
             key,
@@ -229,7 +223,7 @@ pub(super) fn pages(
                 .map_or(Ok(rows), u32::try_from)
                 .map_err(|_| strange())?;
             let end = place.offset + i64::from(place.compressed_page_size);
-            pages.push(PagePlace {
+            pages.push(PageExtent {
                 rows: before + first..before + last,
                 end: u64::try_from(end).map_err(|_| strange())?,
             });

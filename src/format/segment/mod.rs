@@ -16,7 +16,6 @@ mod kinds;
 mod merge;
 mod metadata;
 mod parquet;
-mod prove;
 mod reindex;
 mod row_groups;
 mod seal;
@@ -26,6 +25,7 @@ mod sums;
 #[cfg(test)]
 mod tests;
 mod vectors;
+mod verify;
 
 pub use check::FileCheck;
 pub use clusters::{SharedClusters, VectorClusters, VectorIndex, is_indexed};
@@ -33,8 +33,8 @@ pub use columns::{ColumnRead, ColumnStep, ROW_COLUMN};
 pub use footer::{Column, Footer, RowOrder};
 pub use ids::{ID_BLOCK_BYTES_MAX, IdBlock, IdRead, RowIdRead};
 pub use merge::{MergePart, MergeSource, plan_merge};
-pub use reindex::{Reindexed, prove_whole, reindex};
-pub use seal::{SealedSegment, SegmentDraft, object_ref, seal, seal_beside};
+pub use reindex::{RebuiltIndex, reindex, verify_object};
+pub use seal::{SealedSegment, SegmentDraft, object_ref, seal, seal_with_clusters};
 pub use sums::{BlockSums, SUM_BLOCK_BYTES};
 pub use vectors::{VectorPage, VectorPages};
 

@@ -49,7 +49,7 @@ pub(super) fn write(chunks: &[RecordBatch], schema: &NamespaceSchema) -> Result<
     let room = chunks.iter().map(rows::memory_bytes).sum();
     let file = Vec::with_capacity(room);
     let writer =
-        ArrowWriter::try_new(file, Arc::clone(&outside), Some(properties)).map_err(unwritten)?;
+        ArrowWriter::try_new(file, Arc::clone(&outside), Some(properties)).map_err(write_error)?;
     let batches = chunks.iter().map(|chunk| {
         let columns = chunk.columns().iter().zip(outside.fields());
         let columns = columns.map(|(column, field)| with_field(column, field));
@@ -57,10 +57,10 @@ pub(super) fn write(chunks: &[RecordBatch], schema: &NamespaceSchema) -> Result<
             .map_err(|error| Error::internal("cannot lay out a segment").with_source(error))
     });
     let batches: Vec<RecordBatch> = batches.collect::<Result<_>>()?;
-    row_groups::write(writer, &batches, GROUP_ROWS_MAX).map_err(unwritten)
+    row_groups::write(writer, &batches, GROUP_ROWS_MAX).map_err(write_error)
 }
 
-fn unwritten(error: ParquetError) -> Error {
+fn write_error(error: ParquetError) -> Error {
     Error::internal("cannot write a segment").with_source(error)
 }
 
@@ -104,7 +104,7 @@ pub(super) fn outside_type(inside: &DataType) -> DataType {
 }
 
 fn properties(schema: &NamespaceSchema) -> Result<WriterProperties> {
-    let zstd = Compression::ZSTD(ZstdLevel::try_new(ZSTD_LEVEL).map_err(unwritten)?);
+    let zstd = Compression::ZSTD(ZstdLevel::try_new(ZSTD_LEVEL).map_err(write_error)?);
     let mut properties = WriterProperties::builder()
         .set_created_by("elacsym".to_owned())
         .set_compression(zstd)

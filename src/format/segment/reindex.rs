@@ -21,7 +21,7 @@ use crate::types::{
 
 /// A rebuilt index file and the metadata for its log entry.
 #[derive(Debug, Clone)]
-pub struct Reindexed {
+pub struct RebuiltIndex {
     /// The index file, ending in the footer.
     pub index: Bytes,
     /// The location of the footer.
@@ -45,8 +45,8 @@ pub fn reindex(
     file: &Bytes,
     schema: &NamespaceSchema,
     shared: &SharedClusters,
-) -> Result<Reindexed> {
-    prove_whole(&segment.parquet, file)?;
+) -> Result<RebuiltIndex> {
+    verify_object(&segment.parquet, file)?;
     let key = &segment.parquet.path;
     let parquet = metadata::decode(key, file.len() as u64, file.clone())?;
     let (id_kind, kinds) = kinds::of_columns(key, &parquet, schema)?;
@@ -77,9 +77,9 @@ pub fn reindex(
     let found = (derived.rows, derived.logical_bytes);
     if found != expected {
         let (expected, found) = (format!("{expected:?}"), format!("{found:?}"));
-        return Err(corrupt(key, "rows and their bytes", expected, found));
+        return Err(corrupt(key, "row count and logical bytes", expected, found));
     }
-    Ok(Reindexed {
+    Ok(RebuiltIndex {
         index: derived.index,
         footer: derived.footer,
         stats: derived.stats,
@@ -89,7 +89,7 @@ pub fn reindex(
 }
 
 /// Verifies an object's length and hash against its reference. Errors: `Corrupted` naming the object.
-pub fn prove_whole(object: &ObjectRef, bytes: &[u8]) -> Result<()> {
+pub fn verify_object(object: &ObjectRef, bytes: &[u8]) -> Result<()> {
     let key = &object.path;
     if bytes.len() as u64 != object.bytes {
         return Err(corrupt(key, "length", object.bytes, bytes.len()));

@@ -11,9 +11,9 @@ use super::clusters::{self, SharedClusters};
 use super::footer::{
     ColumnHead, FooterDraft, Head, RowOrder, names, section_name, text_section_name,
 };
-use super::prove::{TextSums, UNNAMED, part_of, prove, prove_documents, unproved};
 use super::sums::{BlockSums, SUM_BLOCK_BYTES};
 use super::vectors::{Page, VectorPages};
+use super::verify::{TextSums, UNNAMED, mismatch, part_of, verify, verify_documents};
 use super::{ids, metadata, parquet, sort, stats};
 use crate::error::{Error, Result};
 use crate::index::{self, TextSection};
@@ -71,11 +71,11 @@ pub fn object_ref(path: String, bytes: &[u8]) -> ObjectRef {
 /// the rows' memory. Errors: `Internal` for duplicate ids, no rows, too many rows or failed verification; `Corrupted` if a
 /// batch does not match the schema.
 pub fn seal(batches: &[RecordBatch], schema: &NamespaceSchema) -> Result<SealedSegment> {
-    seal_beside(batches, schema, &SharedClusters::default())
+    seal_with_clusters(batches, schema, &SharedClusters::default())
 }
 
 /// Like [`seal`], but reuses suitable centroids from other segments.
-pub fn seal_beside(
+pub fn seal_with_clusters(
     batches: &[RecordBatch],
     schema: &NamespaceSchema,
     shared: &SharedClusters,
@@ -84,7 +84,7 @@ pub fn seal_beside(
     let build = || clusters::build_all(&chunks, schema, shared);
     let (codes, documents) = match schema.vectors().is_empty() {
         true => (build(), write_documents(&chunks, schema)),
-        false => clusters::at_once(&build, || write_documents(&chunks, schema)),
+        false => clusters::in_parallel(&build, || write_documents(&chunks, schema)),
     };
     finish(documents?, &chunks, schema, codes)
 }
@@ -97,7 +97,7 @@ pub struct SegmentDraft {
 }
 
 impl SegmentDraft {
-    /// Sorts and indexes rows without log positions. Arguments and errors: as [`seal_beside`].
+    /// Sorts and indexes rows without log positions. Arguments and errors: as [`seal_with_clusters`].
     pub fn new(
         batches: &[RecordBatch],
         schema: &NamespaceSchema,
@@ -151,13 +151,13 @@ fn finish(
 fn write_documents(chunks: &[RecordBatch], schema: &NamespaceSchema) -> Result<(Bytes, Head)> {
     let file = Bytes::from(parquet::write(chunks, schema)?);
     let head = head_of(&file, chunks, schema)?;
-    prove_documents(&file, head.clone(), chunks, schema)?;
+    verify_documents(&file, head.clone(), chunks, schema)?;
     Ok((file, head))
 }
 
 /// The index file and metadata derived from a segment's documents.
 #[derive(Debug)]
-pub(super) struct Derived {
+pub(super) struct IndexFile {
     pub(super) index: Bytes,
     pub(super) footer: FooterRef,
     pub(super) rows: u64,
@@ -174,7 +174,7 @@ pub(super) fn derive(
     chunks: &[RecordBatch],
     schema: &NamespaceSchema,
     mut codes: Codes,
-) -> Result<Derived> {
+) -> Result<IndexFile> {
     let (rows, kind) = (head.rows, head.id_kind);
     let (logical_bytes, stats) = (head.logical_bytes, head.stats.clone());
     let mut draft = FooterDraft {
@@ -222,10 +222,10 @@ pub(super) fn derive(
         if !has_values(&draft.head, attribute.id) {
             continue;
         }
-        let can_be_named = can_be_named(attribute.kind);
-        if attribute.kind == AttributeType::Sparse || (can_be_named && attribute.filterable) {
+        let is_indexable = is_indexable(attribute.kind);
+        if attribute.kind == AttributeType::Sparse || (is_indexable && attribute.filterable) {
             add_attribute(&mut draft, &mut index, chunks, attribute)?;
-        } else if can_be_named && attribute.id != AttrId::SEQ {
+        } else if is_indexable && attribute.id != AttrId::SEQ {
             unindexed.push(attribute.id);
         }
     }
@@ -238,8 +238,8 @@ pub(super) fn derive(
     place.lead = lead as u64;
     index.extend_from_slice(&footer);
     let index = Bytes::from(index);
-    prove(&index, chunks, &place, (schema, &cut))?;
-    Ok(Derived {
+    verify(&index, chunks, &place, (schema, &cut))?;
+    Ok(IndexFile {
         index,
         footer: place,
         rows,
@@ -283,7 +283,7 @@ fn has_values(head: &Head, attr: AttrId) -> bool {
 }
 
 /// Whether a type supports a filter index. Lists that have always been empty have no type yet.
-fn can_be_named(kind: AttributeType) -> bool {
+fn is_indexable(kind: AttributeType) -> bool {
     match kind {
         AttributeType::Scalar(_) | AttributeType::Array(_) => true,
         AttributeType::ArrayUnknown
@@ -328,7 +328,7 @@ fn add_vectors(
         expected.clear();
         let first_value = value;
         for row in place.rows.clone() {
-            let vector = vectors.next().ok_or_else(|| unproved("pages of vectors"))?;
+            let vector = vectors.next().ok_or_else(|| mismatch("pages of vectors"))?;
             let Some(vector) = vector else {
                 continue;
             };
@@ -343,7 +343,7 @@ fn add_vectors(
         }
         let values_at = place.end.saturating_sub(expected.len() as u64);
         if part_of(file, values_at..place.end)? != expected {
-            return Err(unproved("bytes of vectors"));
+            return Err(mismatch("bytes of vectors"));
         }
         pages.push(Page {
             first_row: place.rows.start,
@@ -352,7 +352,7 @@ fn add_vectors(
         });
     }
     if vectors.next().is_some() {
-        return Err(unproved("pages of vectors"));
+        return Err(mismatch("pages of vectors"));
     }
     let start = index.len() as u64;
     index.extend_from_slice(&checks);

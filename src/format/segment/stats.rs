@@ -52,7 +52,7 @@ fn of_attribute<'a>(attr: AttrId, columns: impl Iterator<Item = &'a dyn Array>) 
         nulls += column.null_count() as u64;
         let more = ScalarColumn::of(column).and_then(seen_in);
         seen = match (seen, more) {
-            (Some(all), Some(more)) => Some(Seen::join(all, more)),
+            (Some(all), Some(more)) => Some(ValueSummary::join(all, more)),
             (all, more) => all.or(more),
         };
     }
@@ -64,22 +64,22 @@ fn of_attribute<'a>(attr: AttrId, columns: impl Iterator<Item = &'a dyn Array>) 
     AttributeStats {
         attr,
         nulls,
-        min: min.map(cut_below),
-        max: max.and_then(cut_above),
+        min: min.map(truncate_min),
+        max: max.and_then(truncate_max),
         values: values.filter(|values| values.iter().all(is_short)),
     }
 }
 
 /// A summary of an attribute with at least one value.
 #[derive(Debug)]
-struct Seen {
+struct ValueSummary {
     min: Bound,
     max: Bound,
     /// The sorted distinct values, unless there are too many.
     values: Option<Vec<Bound>>,
 }
 
-impl Seen {
+impl ValueSummary {
     fn join(self, more: Self) -> Self {
         let union = |mut all: Vec<Bound>, more: Vec<Bound>| {
             all.extend(more);
@@ -112,7 +112,7 @@ fn is_short(value: &Bound) -> bool {
 }
 
 /// Summarises a column; `None` if it has no value.
-fn seen_in(column: ScalarColumn<'_>) -> Option<Seen> {
+fn seen_in(column: ScalarColumn<'_>) -> Option<ValueSummary> {
     match column {
         ScalarColumn::String(array) => seen(array.iter().flatten(), |text| {
             Bound::String((*text).to_owned())
@@ -136,7 +136,7 @@ fn seen_in(column: ScalarColumn<'_>) -> Option<Seen> {
 fn seen<T: Ord + Copy>(
     mut values: impl Iterator<Item = T>,
     bound: impl Fn(&T) -> Bound,
-) -> Option<Seen> {
+) -> Option<ValueSummary> {
     let first = values.next()?;
     let (mut low, mut high) = (first, first);
     let mut few = Some(vec![first]);
@@ -149,7 +149,7 @@ fn seen<T: Ord + Copy>(
         }
         few.take_if(|known| known.len() > limits::STATS_VALUES_MAX);
     }
-    Some(Seen {
+    Some(ValueSummary {
         min: bound(&low),
         max: bound(&high),
         values: few.map(|few| few.iter().map(bound).collect()),
@@ -157,7 +157,7 @@ fn seen<T: Ord + Copy>(
 }
 
 /// A lower bound of at most `STATS_TEXT_BYTES_MAX` bytes: a prefix is never larger.
-fn cut_below(bound: Bound) -> Bound {
+fn truncate_min(bound: Bound) -> Bound {
     match bound {
         Bound::String(text) => {
             let end = text.floor_char_boundary(limits::STATS_TEXT_BYTES_MAX);
@@ -169,7 +169,7 @@ fn cut_below(bound: Bound) -> Bound {
 
 /// An upper bound of at most `STATS_TEXT_BYTES_MAX` bytes: a prefix with its last character incremented. `None` if no character
 /// can be incremented.
-fn cut_above(bound: Bound) -> Option<Bound> {
+fn truncate_max(bound: Bound) -> Option<Bound> {
     let Bound::String(text) = bound else {
         return Some(bound);
     };
@@ -219,11 +219,11 @@ mod tests {
             "z\u{10ffff}",
         ] {
             let long = format!("{}{}", last.repeat(70), "tail");
-            let Bound::String(low) = cut_below(text(&long)) else {
+            let Bound::String(low) = truncate_min(text(&long)) else {
                 panic!("text stays text");
             };
             assert!(low.len() <= limits::STATS_TEXT_BYTES_MAX && low.as_str() <= long.as_str());
-            match cut_above(text(&long)) {
+            match truncate_max(text(&long)) {
                 Some(Bound::String(high)) => {
                     assert!(high.len() <= limits::STATS_TEXT_BYTES_MAX, "{}", high.len());
                     assert!(high.as_str() > long.as_str());
@@ -237,8 +237,8 @@ mod tests {
     #[test]
     fn cut_short_text_is_kept() {
         let exact = "x".repeat(limits::STATS_TEXT_BYTES_MAX);
-        assert_eq!(cut_above(text(&exact)), Some(text(&exact)));
-        assert_eq!(cut_below(text(&exact)), text(&exact));
+        assert_eq!(truncate_max(text(&exact)), Some(text(&exact)));
+        assert_eq!(truncate_min(text(&exact)), text(&exact));
     }
 
     fn values_of(columns: &[ArrayRef]) -> Option<Vec<Bound>> {

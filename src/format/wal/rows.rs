@@ -166,5 +166,5 @@ fn delete_field(ids: &DataType) -> Field {
 }
 
 pub(super) fn not_encodable(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error {
-    Error::internal("rows do not encode").with_source(error)
+    Error::internal("cannot encode rows").with_source(error)
 }

@@ -3,9 +3,9 @@
 //! Reading runs at most one piece ahead of writing, which applies backpressure to the client. Committed pieces survive a later
 //! failure. Read `source.rs` for the path from bytes to documents.
 
+mod options;
 mod source;
 mod spool;
-mod wish;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use super::body::{IDLE_MS, stalled};
 use super::dto::namespace::schema_view;
 use super::error::Problem;
 use super::extension::Parameters;
-use super::extract::{Author, Namespace, Started, half_digest, idempotency_text};
+use super::extract::{Author, Namespace, StartTime, half_digest, idempotency_text};
 use crate::error::{Error, ErrorKind, Result};
 use crate::files::plan::plan;
 use crate::files::{Failure, Piece};
@@ -33,36 +33,36 @@ use crate::runtime::Meter;
 use crate::runtime::clock::{sleep_ms, within_ms};
 use crate::types::document::{Document, RawValue, WriteBatch};
 use crate::types::{DistanceMetric, NamespaceSchema, WalSeq};
+use options::LoadOptions;
 use source::{Load, Source, Step};
-use wish::Wish;
 
 /// Body bytes decoded per step.
 const STEP_BYTES: usize = 1 << 20;
 /// Maximum failures listed in the response.
-const FAILURES_TOLD: usize = 100;
+const REPORTED_FAILURES_MAX: usize = 100;
 /// Batch size for a piece with many rejected rows, since each rejection revalidates the batch.
-const CAREFUL_ROWS: usize = 256;
+const SMALL_BATCH_ROWS: usize = 256;
 /// Rejections after which a piece switches to small batches.
-const CAREFUL_AFTER: usize = 8;
+const SMALL_BATCH_AFTER: usize = 8;
 /// Maximum wait for memory to decode a piece.
-const PATIENCE_MS: u64 = 120_000;
-const AGAIN_MS: u64 = 200;
+const MEMORY_WAIT_MS: u64 = 120_000;
+const RETRY_MS: u64 = 200;
 /// Documents that a dry run shows.
 const SHOWN_ROWS: usize = 3;
 
 /// `POST /v1/namespaces/{ns}/bulk`.
 pub(super) async fn load(
     State(state): State<AppState>,
-    started: Started,
+    started: StartTime,
     Namespace(name): Namespace,
     Author(author): Author,
     parameters: Parameters,
     request: Request,
 ) -> std::result::Result<axum::response::Response, Problem> {
     let meter = Meter::new(state.budget.clone(), 0, 1 << 20);
-    let wish = Wish::parse(parameters, &meter);
+    let options = LoadOptions::parse(parameters, &meter);
     drop(meter);
-    let wish = wish?;
+    let options = options?;
     let (parts, body) = request.into_parts();
     let key = idempotency_text(&parts.headers)?;
     let (schema, seq) = match state.engine.describe(&name).await {
@@ -73,67 +73,67 @@ pub(super) async fn load(
         Err(error) => return Err(error.into()),
     };
     let budget = state.budget.clone();
-    let source = Source::new(&parts.headers, &wish, &schema, budget, key.is_some())?;
-    let mut loading = Loading {
+    let source = Source::new(&parts.headers, &options, &schema, budget, key.is_some())?;
+    let mut loading = Loader {
         state: &state,
         writer: BulkLoad::new(&state.engine, &name),
-        wish: &wish,
+        options: &options,
         schema,
         began_at: seq,
         key,
         author,
         n_pieces: 0,
-        told: Told {
+        report: LoadReport {
             seq,
-            ..Told::default()
+            ..LoadReport::default()
         },
     };
     let mut frames = body.into_data_stream();
-    if wish.is_dry {
+    if options.is_dry {
         let (source, first) = next(&state, source, &mut frames).await?;
         return Ok(Json(loading.preview(&source, first)?).into_response());
     }
     let ended = loading.run(source, &mut frames).await;
     // Keep the pieces that precede an invalid row or a truncated body.
-    let flushed = loading.writer.flush().await.map_err(Ended::from);
+    let flushed = loading.writer.flush().await.map_err(LoadError::from);
     loading.count_commits();
-    let told = loading.told;
+    let report = loading.report;
     match flushed.and(ended) {
-        Ok(()) => Ok(Json(told.view(started.elapsed_ms(&state))).into_response()),
-        Err(Ended::Problem(problem)) => Err(problem),
+        Ok(()) => Ok(Json(report.view(started.elapsed_ms(&state))).into_response()),
+        Err(LoadError::Problem(problem)) => Err(problem),
         // Report the committed progress with the error.
-        Err(Ended::Error(error)) => Err(error
-            .with_detail("rows_upserted", told.rows_upserted)
-            .with_detail("commits", told.commits)
-            .with_detail("seq", told.seq)
+        Err(LoadError::Error(error)) => Err(error
+            .with_detail("rows_upserted", report.rows_upserted)
+            .with_detail("commits", report.commits)
+            .with_detail("seq", report.seq)
             .into()),
     }
 }
 
 /// The failure that aborted a load.
-enum Ended {
+enum LoadError {
     Error(Error),
     Problem(Problem),
 }
 
-impl From<Error> for Ended {
+impl From<Error> for LoadError {
     fn from(error: Error) -> Self {
         Self::Error(error)
     }
 }
 
-impl From<Ended> for Problem {
-    fn from(ended: Ended) -> Self {
+impl From<LoadError> for Problem {
+    fn from(ended: LoadError) -> Self {
         match ended {
-            Ended::Error(error) => error.into(),
-            Ended::Problem(problem) => problem,
+            LoadError::Error(error) => error.into(),
+            LoadError::Problem(problem) => problem,
         }
     }
 }
 
 /// A load's counters, failures and notes, for the response.
 #[derive(Debug, Default)]
-struct Told {
+struct LoadReport {
     rows_upserted: u64,
     /// Rows already committed by an earlier load with the same idempotency key.
     rows_repeated: u64,
@@ -146,7 +146,7 @@ struct Told {
     notes: Vec<String>,
 }
 
-impl Told {
+impl LoadReport {
     fn view(&self, elapsed_ms: u64) -> Value {
         let errors = self.failures.iter();
         let errors: Vec<Value> = errors
@@ -169,10 +169,10 @@ impl Told {
 }
 
 /// A load in progress.
-struct Loading<'a> {
+struct Loader<'a> {
     state: &'a AppState,
     writer: BulkLoad,
-    wish: &'a Wish,
+    options: &'a LoadOptions,
     /// The schema before the load.
     schema: NamespaceSchema,
     began_at: WalSeq,
@@ -180,23 +180,23 @@ struct Loading<'a> {
     /// The name of the request's API key.
     author: Option<Arc<str>>,
     n_pieces: u64,
-    told: Told,
+    report: LoadReport,
 }
 
-impl Loading<'_> {
+impl Loader<'_> {
     async fn run(
         &mut self,
         source: Source,
         frames: &mut BodyDataStream,
-    ) -> std::result::Result<(), Ended> {
+    ) -> std::result::Result<(), LoadError> {
         let state = self.state;
         let (mut source, mut now) = next(state, source, frames).await?;
         while let Some(mut load) = now {
             // The schema goes with the first documents that are written.
-            let declared = match self.told.rows_upserted + self.told.rows_repeated {
+            let declared = match self.report.rows_upserted + self.report.rows_repeated {
                 0 => self.declare(&source, &mut load.piece),
                 _ => WriteBatch {
-                    distance_metric: self.wish.metric,
+                    distance_metric: self.options.metric,
                     ..WriteBatch::default()
                 },
             };
@@ -220,10 +220,15 @@ impl Loading<'_> {
         let known: BTreeMap<_, _> = known
             .map(|(name, attribute)| (name.clone(), attribute.kind))
             .collect();
-        let planned = plan(&first.documents, &known, source.schema(), &self.wish.schema);
+        let planned = plan(
+            &first.documents,
+            &known,
+            source.schema(),
+            &self.options.schema,
+        );
         first.notes.extend(planned.notes);
         let is_new = self.schema.metric.is_none() && planned.has_vectors;
-        let metric = self.wish.metric;
+        let metric = self.options.metric;
         WriteBatch {
             distance_metric: metric.or(is_new.then_some(DistanceMetric::Cosine)),
             schema: Some(planned.schema),
@@ -238,7 +243,7 @@ impl Loading<'_> {
         let rows: Vec<Value> = piece.documents.iter().take(SHOWN_ROWS).map(shown).collect();
         let failures = piece.failures.iter();
         let errors: Vec<Value> = failures
-            .take(FAILURES_TOLD)
+            .take(REPORTED_FAILURES_MAX)
             .map(|failure| json!({"line": failure.line, "error": failure.error}))
             .collect();
         let mut batch = declared;
@@ -259,16 +264,16 @@ impl Loading<'_> {
             mut piece, digest, ..
         } = load;
         self.n_pieces += 1;
-        self.told.bytes += load.bytes as u64;
-        self.told.notes.append(&mut piece.notes);
+        self.report.bytes += load.bytes as u64;
+        self.report.notes.append(&mut piece.notes);
         for failure in std::mem::take(&mut piece.failures) {
             self.refuse(failure)?;
         }
-        self.told.rows_replaced += piece.drop_replaced();
+        self.report.rows_replaced += piece.drop_replaced();
         let mut n_refused = 0;
         while !piece.documents.is_empty() {
-            let n_rows = match n_refused > CAREFUL_AFTER {
-                true => CAREFUL_ROWS.min(piece.documents.len()),
+            let n_rows = match n_refused > SMALL_BATCH_AFTER {
+                true => SMALL_BATCH_ROWS.min(piece.documents.len()),
                 false => piece.documents.len(),
             };
             let key = self.key.as_ref().map(|text| IdempotencyKey {
@@ -306,13 +311,13 @@ impl Loading<'_> {
 
     /// Records an invalid row, or aborts the load.
     fn refuse(&mut self, failure: Failure) -> Result<()> {
-        if !self.wish.skips {
+        if !self.options.skips {
             let message = format!("line {}: {}", failure.line, failure.error);
             return Err(Error::invalid(message).with_detail("line", failure.line));
         }
-        self.told.rows_failed += 1;
-        if self.told.failures.len() < FAILURES_TOLD {
-            self.told.failures.push(failure);
+        self.report.rows_failed += 1;
+        if self.report.failures.len() < REPORTED_FAILURES_MAX {
+            self.report.failures.push(failure);
         }
         Ok(())
     }
@@ -345,12 +350,12 @@ impl Loading<'_> {
         for commit in self.writer.take_commits() {
             let rows = commit.rows_upserted.unwrap_or_default();
             if commit.seq <= self.began_at {
-                self.told.rows_repeated += rows;
+                self.report.rows_repeated += rows;
             } else {
-                self.told.rows_upserted += rows;
-                self.told.commits += 1;
+                self.report.rows_upserted += rows;
+                self.report.commits += 1;
             }
-            self.told.seq = self.told.seq.max(commit.seq);
+            self.report.seq = self.report.seq.max(commit.seq);
         }
     }
 }
@@ -368,8 +373,8 @@ async fn next(
     state: &AppState,
     mut source: Source,
     frames: &mut BodyDataStream,
-) -> std::result::Result<(Source, Option<Load>), Ended> {
-    let until_ms = state.clock.monotonic_ms() + PATIENCE_MS;
+) -> std::result::Result<(Source, Option<Load>), LoadError> {
+    let until_ms = state.clock.monotonic_ms() + MEMORY_WAIT_MS;
     loop {
         let work = move || {
             let step = source.step();
@@ -380,12 +385,12 @@ async fn next(
         match step {
             Ok(Step::Load(load)) => return Ok((source, Some(load))),
             Ok(Step::Over) => return Ok((source, None)),
-            Ok(Step::Hungry) => feed(&mut source, frames).await?,
+            Ok(Step::NeedInput) => feed(&mut source, frames).await?,
             Err(error) if error.kind() == ErrorKind::Unavailable => {
                 if state.clock.monotonic_ms() >= until_ms {
                     return Err(error.into());
                 }
-                sleep_ms(AGAIN_MS).await;
+                sleep_ms(RETRY_MS).await;
             }
             Err(error) => return Err(error.into()),
         }
@@ -393,11 +398,14 @@ async fn next(
 }
 
 /// Feeds one step's worth of the body to the source.
-async fn feed(source: &mut Source, frames: &mut BodyDataStream) -> std::result::Result<(), Ended> {
+async fn feed(
+    source: &mut Source,
+    frames: &mut BodyDataStream,
+) -> std::result::Result<(), LoadError> {
     let mut n_bytes = 0;
     while n_bytes < STEP_BYTES {
         match within_ms(IDLE_MS, frames.next()).await {
-            None => return Err(Ended::Problem(stalled())),
+            None => return Err(LoadError::Problem(stalled())),
             Some(None) => {
                 source.end();
                 return Ok(());
@@ -407,7 +415,7 @@ async fn feed(source: &mut Source, frames: &mut BodyDataStream) -> std::result::
                 source.give(bytes);
             }
             Some(Some(Err(error))) => {
-                return Err(Error::invalid("the body broke off")
+                return Err(Error::invalid("the body is truncated")
                     .with_source(error)
                     .into());
             }

@@ -11,13 +11,13 @@ use zstd::stream::write::Decoder as ZstdDecoder;
 use super::super::dto::bulk::parse_texts;
 use super::super::error::Problem;
 use super::super::extract::half_digest;
+use super::options::LoadOptions;
 use super::spool::Spool;
-use super::wish::Wish;
 use crate::error::{Error, ErrorKind, Result};
 use crate::files::columns::Columns;
-use crate::files::declared::Declared;
-use crate::files::json::{Splitter, Texts};
-use crate::files::table::{Table, Told};
+use crate::files::declared::TypeCoercion;
+use crate::files::json::{RawDocuments, Splitter};
+use crate::files::table::{Table, TableOptions};
 use crate::files::text::Text;
 use crate::files::vectors::Vectors;
 use crate::files::{Names, PIECE_BYTES, Piece};
@@ -40,19 +40,19 @@ pub(super) struct Source {
     has_ended: bool,
     /// Whether the entire body has reached the reader.
     is_read: bool,
-    packing: Packing,
+    compression: Decompressor,
     text: Text,
     reader: Reader,
     budget: MemoryBudget,
     types: BTreeMap<String, AttributeType>,
-    declared: Declared,
+    declared: TypeCoercion,
     is_keyed: bool,
     has_small_pieces: bool,
     n_notes: usize,
     has_told_encoding: bool,
 }
 
-enum Packing {
+enum Decompressor {
     None,
     Gzip(Box<MultiGzDecoder<Vec<u8>>>),
     Zstd(Box<ZstdDecoder<'static, Vec<u8>>>),
@@ -62,7 +62,7 @@ enum Reader {
     Json {
         splitter: Splitter,
         /// Documents waiting for memory to be parsed.
-        texts: Option<Texts>,
+        texts: Option<RawDocuments>,
         names: Names,
     },
     Table(Box<Table>),
@@ -84,7 +84,7 @@ pub(super) struct Load {
 pub(super) enum Step {
     Load(Load),
     /// More of the body is needed.
-    Hungry,
+    NeedInput,
     Over,
 }
 
@@ -94,7 +94,7 @@ impl Source {
     /// Errors: 415 for an unsupported format or encoding.
     pub(super) fn new(
         headers: &HeaderMap,
-        wish: &Wish,
+        options: &LoadOptions,
         schema: &NamespaceSchema,
         budget: MemoryBudget,
         is_keyed: bool,
@@ -104,26 +104,26 @@ impl Source {
             .iter()
             .map(|(name, attribute)| (name.clone(), attribute.kind))
             .collect();
-        let declared = wish.schema.attributes.iter();
+        let declared = options.schema.attributes.iter();
         types.extend(declared.map(|(name, spec)| (name.clone(), spec.kind)));
-        let id_kind = wish.schema.id_kind.or(schema.id_kind);
-        let reader = match format_of(headers, wish)? {
+        let id_kind = options.schema.id_kind.or(schema.id_kind);
+        let reader = match format_of(headers, options)? {
             Format::Json => Reader::Json {
                 splitter: Splitter::default(),
                 texts: None,
-                names: wish.names.clone(),
+                names: options.names.clone(),
             },
-            Format::Table => Reader::Table(Box::new(Table::new(Told {
-                names: wish.names.clone(),
+            Format::Table => Reader::Table(Box::new(Table::new(TableOptions {
+                names: options.names.clone(),
                 types: types.clone(),
                 text_ids: id_kind.map(|kind| kind != IdKind::Uint),
-                numbered: wish.numbered,
-                decimal: wish.decimal,
-                day_first: wish.day_first,
+                numbered: options.numbered,
+                decimal: options.decimal,
+                day_first: options.day_first,
             }))),
             Format::Vectors => Reader::Vectors(Vectors::default()),
             Format::Columns => {
-                let columns = Columns::new(wish.names.clone(), wish.numbered);
+                let columns = Columns::new(options.names.clone(), options.numbered);
                 Reader::Spooled(Box::new(Spool::new(columns, is_keyed)?))
             }
         };
@@ -131,14 +131,14 @@ impl Source {
             waiting: VecDeque::new(),
             has_ended: false,
             is_read: false,
-            packing: packing_of(headers)?,
-            text: match &wish.encoding {
+            compression: decompressor_for(headers)?,
+            text: match &options.encoding {
                 Some(name) => Text::in_encoding(name)?,
                 None => Text::default(),
             },
             reader,
             budget,
-            declared: Declared::new(&types),
+            declared: TypeCoercion::new(&types),
             types,
             is_keyed,
             has_small_pieces: false,
@@ -174,23 +174,23 @@ impl Source {
             }
             match self.waiting.pop_front() {
                 Some(mut bytes) => {
-                    let n_now = match self.packing {
-                        Packing::None => bytes.len(),
+                    let n_now = match self.compression {
+                        Decompressor::None => bytes.len(),
                         _ => bytes.len().min(UNPACKED_AT_ONCE),
                     };
                     let now = bytes.split_to(n_now);
                     if !bytes.is_empty() {
                         self.waiting.push_front(bytes);
                     }
-                    let plain = self.packing.unpack(now)?;
+                    let plain = self.compression.unpack(now)?;
                     self.read(&plain, false)?;
                 }
                 None if self.has_ended => {
-                    let plain = self.packing.finish()?;
+                    let plain = self.compression.finish()?;
                     self.read(&plain, true)?;
                     self.is_read = true;
                 }
-                None => return Ok(Step::Hungry),
+                None => return Ok(Step::NeedInput),
             }
         }
     }
@@ -293,7 +293,7 @@ impl Source {
     }
 }
 
-impl Packing {
+impl Decompressor {
     fn unpack(&mut self, bytes: Bytes) -> Result<Bytes> {
         let out = match self {
             Self::None => return Ok(bytes),
@@ -331,8 +331,8 @@ impl Packing {
     }
 }
 
-fn broken(packing: &str, error: std::io::Error) -> Error {
-    let message = format!("the body is not {packing}, or broke off");
+fn broken(compression: &str, error: std::io::Error) -> Error {
+    let message = format!("the body is not {compression}, or is truncated");
     Error::invalid(message).with_source(error)
 }
 
@@ -345,13 +345,17 @@ enum Format {
 }
 
 /// Determines the format from the `format` parameter or the content type.
-fn format_of(headers: &HeaderMap, wish: &Wish) -> std::result::Result<Format, Problem> {
+fn format_of(headers: &HeaderMap, options: &LoadOptions) -> std::result::Result<Format, Problem> {
     let value = headers.get(header::CONTENT_TYPE);
     let sent = value
         .and_then(|value| value.to_str().ok())
         .unwrap_or_default();
     let plain = sent.split(';').next().unwrap_or_default().trim();
-    let name = wish.format.as_deref().unwrap_or(plain).to_ascii_lowercase();
+    let name = options
+        .format
+        .as_deref()
+        .unwrap_or(plain)
+        .to_ascii_lowercase();
     match name.as_str() {
         "application/x-ndjson"
         | "application/ndjson"
@@ -375,7 +379,7 @@ fn format_of(headers: &HeaderMap, wish: &Wish) -> std::result::Result<Format, Pr
             let found: String = found.chars().take(100).collect();
             let message = format!(
                 "content type: expected application/x-ndjson, application/json, text/csv, application/vnd.apache.parquet or \
-                 application/vnd.apache.arrow.stream, found `{found}`; or name the format in the address (`format=csv`)"
+                 application/vnd.apache.arrow.stream, found `{found}`; or set the format in the query string (`format=csv`)"
             );
             let error = Error::new(ErrorKind::InvalidRequest, "unsupported_format", message);
             Err(Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, error))
@@ -383,18 +387,20 @@ fn format_of(headers: &HeaderMap, wish: &Wish) -> std::result::Result<Format, Pr
     }
 }
 
-fn packing_of(headers: &HeaderMap) -> std::result::Result<Packing, Problem> {
+fn decompressor_for(headers: &HeaderMap) -> std::result::Result<Decompressor, Problem> {
     let value = headers.get(header::CONTENT_ENCODING);
     let name = value.map_or("", |value| value.to_str().unwrap_or("?").trim());
     match name.to_ascii_lowercase().as_str() {
-        "" | "identity" => Ok(Packing::None),
-        "gzip" | "x-gzip" => Ok(Packing::Gzip(Box::new(MultiGzDecoder::new(Vec::new())))),
+        "" | "identity" => Ok(Decompressor::None),
+        "gzip" | "x-gzip" => Ok(Decompressor::Gzip(Box::new(
+            MultiGzDecoder::new(Vec::new()),
+        ))),
         "zstd" => {
             let decoder = ZstdDecoder::new(Vec::new());
             let decoder = decoder.map_err(|error| {
-                Error::internal("a decoder could not be made").with_source(error)
+                Error::internal("cannot create a zstd decoder").with_source(error)
             })?;
-            Ok(Packing::Zstd(Box::new(decoder)))
+            Ok(Decompressor::Zstd(Box::new(decoder)))
         }
         other => {
             let found: String = other.chars().take(100).collect();

@@ -114,7 +114,7 @@ impl Spool {
             let Some(batch) = self.batches.as_mut().and_then(Iterator::next) else {
                 return Ok(None);
             };
-            self.parts = parts(&batch.map_err(|error| damaged("whole", error))?);
+            self.parts = parts(&batch.map_err(|error| damaged("valid Arrow or Parquet", error))?);
         }
         let Some((mut part, mut bytes)) = self.parts.pop_front() else {
             return Ok(None);
@@ -159,11 +159,11 @@ fn parts(batch: &RecordBatch) -> VecDeque<(RecordBatch, usize)> {
 
 fn no_room(error: std::io::Error) -> Error {
     // Not retryable: the bytes received so far are lost.
-    Error::internal("the file cannot be kept in the folder for temporary files").with_source(error)
+    Error::internal("cannot spool the body to a temporary file").with_source(error)
 }
 
 fn damaged(format: &str, error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error {
-    Error::invalid(format!("the body is not {format}, or broke off")).with_source(error)
+    Error::invalid(format!("the body is not {format}, or is truncated")).with_source(error)
 }
 
 #[cfg(test)]

@@ -50,13 +50,13 @@ pub(super) fn parse_aggregate(
     let limit = parse_limit_of(fields)?;
     if groups.is_empty() && limit.is_some() {
         return Err(Error::invalid(
-            "`limit` (or `top_k`) beside `aggregate_by` needs `group_by`",
+            "`limit` (or `top_k`) with `aggregate_by` needs `group_by`",
         ));
     }
     let offset = match given(fields, "offset") {
         None => 0,
         Some(_) if groups.is_empty() || paging.is_on() => {
-            let message = "expected beside `group_by` alone, without `cursor`";
+            let message = "requires `group_by` and cannot be combined with `cursor`";
             return Err(invalid("offset", message));
         }
         Some(value) => usize::try_from(unsigned("offset", value)?).unwrap_or(usize::MAX),
@@ -75,8 +75,12 @@ fn parse_folds(by: &Value) -> Result<Vec<(String, Fold)>> {
     let Value::Object(folds) = by else {
         return Err(wrong_type(BY, by, "a map"));
     };
-    if !(1..=limits::FOLDS_MAX).contains(&folds.len()) {
-        let message = format!("expected 1 to {}, found {}", limits::FOLDS_MAX, folds.len());
+    if !(1..=limits::AGGREGATES_MAX).contains(&folds.len()) {
+        let message = format!(
+            "expected 1 to {}, found {}",
+            limits::AGGREGATES_MAX,
+            folds.len()
+        );
         return Err(invalid(BY, message));
     }
     let folds = folds.iter().map(|(label, fold)| {
@@ -120,7 +124,7 @@ fn parse_fold(at: &str, fold: &Value) -> Result<Fold> {
                 _ => Err(invalid(
                     at,
                     format!(
-                        "expected a share from 0 to 1, such as 0.99 for the 99th percentile, found {share}"
+                        "expected a fraction from 0 to 1, such as 0.99 for the 99th percentile, found {share}"
                     ),
                 )),
             }
@@ -158,7 +162,7 @@ fn parse_groups(value: &Value, folds: &[(String, Fold)]) -> Result<Vec<GroupBy>>
             return Err(invalid(GROUPS, "cannot group by `id`"));
         }
         if !labels.insert(&group.label) || !attributes.insert(&group.attribute) {
-            let message = format!("`{}` is there twice", clip(&group.label));
+            let message = format!("`{}` appears twice", clip(&group.label));
             return Err(invalid(GROUPS, message));
         }
     }

@@ -6,8 +6,8 @@ use super::json::{self, Scope};
 use super::rows::{Row, Rows};
 use super::value::Names;
 use crate::error::{Error, ErrorKind, Result};
-use crate::files::json::Texts;
-use crate::files::{Failure, Names as Renamed, Piece};
+use crate::files::json::RawDocuments;
+use crate::files::{Failure, Names as ColumnNames, Piece};
 use crate::runtime::Meter;
 use crate::types::document::{Document, RawValue};
 
@@ -15,7 +15,7 @@ use crate::types::document::{Document, RawValue};
 const ATTRIBUTES: &str = "attributes";
 
 /// Whether the error is due to memory rather than the document's content.
-fn is_of_memory(error: &Error) -> bool {
+fn is_memory_error(error: &Error) -> bool {
     matches!(error.kind(), ErrorKind::TooLarge | ErrorKind::Unavailable)
 }
 
@@ -23,8 +23,8 @@ fn is_of_memory(error: &Error) -> bool {
 ///
 /// Errors: `TooLarge` or `Unavailable` if memory is short.
 pub(in crate::http) fn parse_texts(
-    texts: &Texts,
-    names: &Renamed,
+    texts: &RawDocuments,
+    names: &ColumnNames,
     is_sparse: &dyn Fn(&str) -> bool,
     meter: &Meter,
 ) -> Result<Piece> {
@@ -35,7 +35,7 @@ pub(in crate::http) fn parse_texts(
             piece.documents = documents;
             piece.lines.clone_from(&texts.lines);
         }
-        Err(error) if is_of_memory(&error) => return Err(error),
+        Err(error) if is_memory_error(&error) => return Err(error),
         // Parse one by one to isolate the invalid documents.
         _ => {
             for (place, line) in texts.places.iter().zip(&texts.lines) {
@@ -44,7 +44,7 @@ pub(in crate::http) fn parse_texts(
                         piece.documents.push(document);
                         piece.lines.push(*line);
                     }
-                    Err(error) if is_of_memory(&error) => return Err(error),
+                    Err(error) if is_memory_error(&error) => return Err(error),
                     Err(error) => piece.failures.push(Failure {
                         line: *line,
                         error: error.message().replacen("the body", "the document", 1),
@@ -57,7 +57,7 @@ pub(in crate::http) fn parse_texts(
         if let Some(name) = flatten(document, names, is_sparse)
             && piece.notes.is_empty()
         {
-            let note = format!("objects within documents became attributes such as `{name}`");
+            let note = format!("nested objects were flattened into attributes such as `{name}`");
             piece.notes.push(note);
         }
     }
@@ -83,7 +83,7 @@ fn rows_of<'a>(scope: &'a Scope<'a>, names: &'a Names, id: &'a str) -> Rows<'a> 
 /// Renames attributes and flattens nested objects to names such as `address.city`. Returns the last flattened name.
 fn flatten(
     document: &mut Document,
-    names: &Renamed,
+    names: &ColumnNames,
     is_sparse: &dyn Fn(&str) -> bool,
 ) -> Option<Arc<str>> {
     let is_flat = |(name, value): &(Arc<str>, RawValue)| {

@@ -6,9 +6,9 @@ use super::fields::{Field, Shape, field, names};
 use super::json::{invalid, parse_object, unknown_field, wrong_type};
 use crate::error::Result;
 use crate::namespace::describe::Stats;
-use crate::namespace::{Compacted, Compaction};
+use crate::namespace::{Compaction, CompactionReport};
 use crate::runtime::Meter;
-use crate::types::settings::{MergingChange, SettingsChange};
+use crate::types::settings::{MergeSettingsChange, SettingsChange};
 
 /// The fields of a compaction settings update.
 pub(in crate::http) const FIELDS: [Field; 4] = [
@@ -40,7 +40,7 @@ const MAX_SEGMENTS: (u64, u64) = (2, 1_000);
 ///
 /// Errors: `Malformed` for wrong shapes; `InvalidRequest` for unknown fields and values out of range.
 pub(in crate::http) fn parse_compaction(body: &[u8], meter: &Meter) -> Result<SettingsChange> {
-    let mut merging = MergingChange::default();
+    let mut merging = MergeSettingsChange::default();
     for (name, value) in parse_object(body, meter)? {
         match name.as_str() {
             "enabled" => merging.enabled = Some(unless_null(&name, &value, "a boolean", flag)?),
@@ -107,7 +107,7 @@ fn percent(ratio: f64) -> Result<u32> {
 }
 
 /// Renders the outcome of a compaction.
-pub(in crate::http) fn compacted_view(compacted: &Compacted) -> Value {
+pub(in crate::http) fn compacted_view(compacted: &CompactionReport) -> Value {
     // A background merge that just finished counts towards this request.
     let earlier = compacted.earlier.as_ref();
     let removed_before = earlier.map_or(0, |earlier| earlier.removed_rows);
@@ -175,9 +175,9 @@ pub(in crate::http) fn stats_view(stats: &Stats) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::settings::Merging;
+    use crate::types::settings::MergeSettings;
 
-    fn parse(body: &str) -> Result<MergingChange> {
+    fn parse(body: &str) -> Result<MergeSettingsChange> {
         parse_compaction(body.as_bytes(), &crate::http::dto::tests::meter())
             .map(|change| change.merging)
     }
@@ -185,7 +185,7 @@ mod tests {
     #[test]
     fn update_says_what_changes_and_what_is_left_to_the_servers() {
         let found = parse(r#"{"enabled": false, "max_segments": 4, "min_deleted_ratio": 0.07}"#);
-        let expected = MergingChange {
+        let expected = MergeSettingsChange {
             enabled: Some(Some(false)),
             max_segments: Some(Some(4)),
             dead_rows: None,
@@ -193,10 +193,10 @@ mod tests {
         };
         assert_eq!(found.expect("it is legal"), expected);
         let found = parse(r#"{"enabled": null, "min_deleted_records": null}"#);
-        let expected = MergingChange {
+        let expected = MergeSettingsChange {
             enabled: Some(None),
             dead_rows: Some(None),
-            ..MergingChange::default()
+            ..MergeSettingsChange::default()
         };
         assert_eq!(found.expect("it is legal"), expected);
     }
@@ -222,10 +222,10 @@ mod tests {
     #[test]
     fn view_shows_what_holds_and_every_ratio_comes_back() {
         for percent_set in 1..=100 {
-            let merging = Merging {
+            let merging = MergeSettings {
                 max_segments: Some(7),
                 dead_percent: Some(percent_set),
-                ..Merging::default()
+                ..MergeSettings::default()
             };
             let view = compaction_view(&Compaction::default().of(&merging));
             assert_eq!(view["max_segments"], 7);

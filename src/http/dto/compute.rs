@@ -9,7 +9,7 @@ use super::rank::parse_vector;
 use super::score::{is_score, parse_score};
 use crate::error::Result;
 use crate::query::request::Compute;
-use crate::text::{FragmentBy, HighlightForm, OffsetUnit};
+use crate::text::{FragmentBy, HighlightOptions, OffsetUnit};
 use crate::types::limits;
 
 const AT: &str = "compute_attributes";
@@ -102,7 +102,7 @@ fn parse_highlight(at: &str, attribute: &str, options: &Map<String, Value>) -> R
     let rank_by = given(options, "rank_fragments_by").map(|rank| parse_score(at, rank));
     Ok(Compute::Highlight {
         attribute: attribute.to_owned(),
-        form: HighlightForm {
+        form: HighlightOptions {
             by: word(at, options, "fragment_by", &by)?.unwrap_or(FragmentBy::Sentence),
             // At most 1,024.
             limit: limit as usize,

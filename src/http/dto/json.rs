@@ -35,7 +35,7 @@ const KEYS_A_NODE: usize = 4;
 
 /// Upper bound on a typed request's size relative to its JSON tree: no part is larger than its source value, and a list may have
 /// twice the capacity it needs.
-const MADE_OF_TREE: u64 = 2;
+const TYPED_SIZE_FACTOR: u64 = 2;
 
 /// Heap size of a list with this capacity.
 pub(super) fn room<T>(capacity: usize) -> usize {
@@ -500,7 +500,7 @@ pub(super) fn duplicate(name: &str) -> Error {
 pub(super) fn parse_object(body: &[u8], meter: &Meter) -> Result<Map<String, Value>> {
     let scope = Scope::new(meter);
     let tree = parse(body, &scope, AnyValue(&scope))?;
-    meter.charge(MADE_OF_TREE * meter.charged())?;
+    meter.charge(TYPED_SIZE_FACTOR * meter.charged())?;
     match tree {
         Value::Object(fields) => Ok(fields),
         other => Err(wrong_type("", &other, "a map")),
@@ -515,15 +515,15 @@ pub(super) fn next_tree<'de, A: MapAccess<'de>>(
     let before = scope.meter.charged();
     let value = map.next_value_seed(AnyValue(scope))?;
     let tree = scope.meter.charged().saturating_sub(before);
-    scope.lift(scope.meter.charge(MADE_OF_TREE * tree))?;
+    scope.lift(scope.meter.charge(TYPED_SIZE_FACTOR * tree))?;
     Ok(value)
 }
 
 /// Names seen in one object.
 #[derive(Debug, Default)]
-pub(super) struct Seen(BTreeSet<String>);
+pub(super) struct KeySet(BTreeSet<String>);
 
-impl Seen {
+impl KeySet {
     /// Records a name. Errors: rejects a duplicate.
     pub(super) fn note<E: serde::de::Error>(
         &mut self,

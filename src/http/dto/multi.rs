@@ -9,7 +9,7 @@ use super::json::{
 use super::query::{given, parse_ask, parse_limit, unsigned};
 use super::shared::{self, TARGET_RECALL};
 use crate::error::{Error, Result};
-use crate::query::request::{Ask, Consistency, Fuse, FuseBy, Paging, RankBy};
+use crate::query::request::{Consistency, Fuse, FuseBy, Paging, RankBy, Subquery};
 use crate::types::limits;
 
 const QUERIES: &str = "queries";
@@ -55,14 +55,14 @@ pub(super) fn parse_multi(
     queries: &Value,
     consistency: Consistency,
     allow_degraded: bool,
-) -> Result<(Vec<Ask>, Option<Fuse>)> {
+) -> Result<(Vec<Subquery>, Option<Fuse>)> {
     let no_pages = || invalid("cursor", format!("not expected with `{QUERIES}`"));
     if given(fields, "cursor").is_some() {
         return Err(no_pages());
     }
     for (name, value) in fields {
         if !is_known(&FIELDS, name) && !value.is_null() {
-            let message = format!("`{}` belongs into the queries of `{QUERIES}`", clip(name));
+            let message = format!("`{}` belongs inside each query of `{QUERIES}`", clip(name));
             return Err(Error::invalid(message));
         }
     }
@@ -95,7 +95,7 @@ pub(super) fn parse_multi(
             FUSION,
         ] {
             if given(query, name).is_some() {
-                let message = format!("`{name}` belongs beside `{QUERIES}`, not into one");
+                let message = format!("`{name}` belongs next to `{QUERIES}`, not inside a query");
                 return Err(invalid(&path, message));
             }
         }
@@ -109,7 +109,7 @@ pub(super) fn parse_multi(
     Ok((asks, fuse))
 }
 
-fn parse_fuse(fields: &Map<String, Value>, asks: &[Ask]) -> Result<Option<Fuse>> {
+fn parse_fuse(fields: &Map<String, Value>, asks: &[Subquery]) -> Result<Option<Fuse>> {
     let limit = match given(fields, "limit") {
         None => None,
         Some(Value::Object(parts)) => {
@@ -141,13 +141,13 @@ fn parse_fuse(fields: &Map<String, Value>, asks: &[Ask]) -> Result<Option<Fuse>>
         return match (limit, offset) {
             (None, None) => Ok(None),
             _ => Err(Error::invalid(format!(
-                "`limit` and `offset` beside `{QUERIES}` need `{RERANK}` or `{FUSION}`"
+                "`limit` and `offset` next to `{QUERIES}` need `{RERANK}` or `{FUSION}`"
             ))),
         };
     };
     let rows = asks.iter().map(|ask| match ask {
-        Ask::Rows(query) => query.limit,
-        Ask::Totals(_) | Ask::Recall(_) => 0,
+        Subquery::Rows(query) => query.limit,
+        Subquery::Totals(_) | Subquery::Recall(_) => 0,
     });
     let largest = rows.max().unwrap_or(0);
     // The limit is at most 10,000; fusion rejects an excessive offset.
@@ -183,7 +183,7 @@ fn parse_ranks(rerank: &Value, n_queries: usize) -> Result<(FuseBy, Vec<f64>)> {
 }
 
 /// Parses score fusion of two queries.
-fn parse_alpha(fusion: &Value, asks: &[Ask]) -> Result<(FuseBy, Vec<f64>)> {
+fn parse_alpha(fusion: &Value, asks: &[Subquery]) -> Result<(FuseBy, Vec<f64>)> {
     let Value::Object(options) = fusion else {
         return Err(wrong_type(FUSION, fusion, "a map"));
     };
@@ -198,9 +198,9 @@ fn parse_alpha(fusion: &Value, asks: &[Ask]) -> Result<(FuseBy, Vec<f64>)> {
     if !(0.0..=1.0).contains(&number) {
         return Err(invalid(at, format!("expected 0 to 1, found {number}")));
     }
-    let is_scored = |ask: &Ask| match ask {
-        Ask::Rows(query) => matches!(query.rank_by, RankBy::Vector { .. } | RankBy::Score(_)),
-        Ask::Totals(_) | Ask::Recall(_) => false,
+    let is_scored = |ask: &Subquery| match ask {
+        Subquery::Rows(query) => matches!(query.rank_by, RankBy::Vector { .. } | RankBy::Score(_)),
+        Subquery::Totals(_) | Subquery::Recall(_) => false,
     };
     if asks.len() != 2 || !asks.iter().all(is_scored) {
         return Err(invalid(
@@ -247,7 +247,10 @@ fn parse_options(
             .map(|weight| number("rerank_by.weights", weight))
             .collect::<Result<_>>()?,
         Some(Value::Array(weights)) => {
-            let message = format!("expected one a query, {n_queries}, found {}", weights.len());
+            let message = format!(
+                "expected one per query ({n_queries}), found {}",
+                weights.len()
+            );
             return Err(invalid("rerank_by.weights", message));
         }
         Some(other) => return Err(wrong_type("rerank_by.weights", other, "a sequence")),

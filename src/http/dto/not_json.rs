@@ -48,13 +48,11 @@ fn no_utf8(body: &[u8]) -> Option<String> {
         .count();
     let place = format!("byte 0x{byte:02x} at line {line} column {column}");
     if error.error_len().is_none() {
-        return Some("the body is not whole: it ends within a character".to_owned());
+        return Some("the body is truncated: it ends within a character".to_owned());
     }
     // Earlier multi-byte characters suggest corrupt UTF-8.
     if !before.is_ascii() {
-        return Some(format!(
-            "the body is not UTF-8: {place} belongs to no character"
-        ));
+        return Some(format!("the body is not UTF-8: {place} is invalid"));
     }
     let byte_alone = [byte];
     let (character, _) = WINDOWS_1252.decode_without_bom_handling(&byte_alone);
@@ -108,11 +106,11 @@ fn word(body: &[u8], error: &serde_json::Error) -> Option<String> {
         .as_str()
     {
         "nan" | "infinity" | "inf" => {
-            "which JSON has not: send null, or leave the attribute out, where a value is missing"
+            "which JSON does not allow: send null, or leave the attribute out, where a value is missing"
         }
-        "none" | "undefined" | "nil" => "which JSON has not: send null",
+        "none" | "undefined" | "nil" => "which JSON does not allow: send null",
         "true" | "false" if word.starts_with(char::is_uppercase) => {
-            "which JSON writes in small letters"
+            "which JSON writes in lower case"
         }
         _ => return None,
     };

@@ -22,7 +22,7 @@ use crate::filter;
 use crate::query::cursor::Cursor;
 use crate::query::plan::Plan;
 use crate::query::request::{
-    AsOf, Ask, Consistency, Include, LimitPer, Paging, Query, Questions, RankBy,
+    AsOf, Consistency, Include, LimitPer, Paging, Query, QueryRequest, RankBy, Subquery,
 };
 use crate::runtime::Meter;
 use crate::types::{WalSeq, limits};
@@ -99,7 +99,7 @@ pub(in crate::http) const FIELDS: [Field; 20] = [
 ];
 
 /// API fields that this version rejects as unsupported.
-const LATER: [&str; 1] = ["rerank_by"];
+const UNSUPPORTED: [&str; 1] = ["rerank_by"];
 
 const CURSOR: &str = "cursor";
 
@@ -120,7 +120,7 @@ pub(in crate::http) enum VectorEncoding {
 #[derive(Debug, Clone, PartialEq)]
 pub(in crate::http) struct QueryBody {
     /// The request for the engine.
-    pub(in crate::http) asked: Questions,
+    pub(in crate::http) asked: QueryRequest,
     /// The response format.
     pub(in crate::http) form: AnswerForm,
     /// Whether the namespace is evicted from the cache first.
@@ -163,7 +163,7 @@ pub(in crate::http) fn parse_query(body: &[u8], meter: &Meter) -> Result<QueryBo
             is_multi: queries.is_some(),
             pages_of: paged.pages_of,
         },
-        asked: Questions {
+        asked: QueryRequest {
             asks,
             fuse,
             explain: false,
@@ -206,14 +206,14 @@ pub(super) fn parse_target_recall(fields: &Map<String, Value>) -> Result<Option<
 
 /// The parsed `cursor` field.
 #[derive(Debug, Default)]
-struct Paged {
+struct PageRequest {
     /// The requested page; `None` for the first page or without pagination.
     cursor: Option<Cursor>,
     /// The query's fingerprint, if paginating.
     pages_of: Option<u64>,
 }
 
-impl Paged {
+impl PageRequest {
     fn paging(&self) -> Paging {
         match (&self.cursor, self.pages_of) {
             (Some(cursor), _) => Paging::After(Arc::clone(&cursor.place)),
@@ -224,9 +224,9 @@ impl Paged {
 }
 
 /// Parses `cursor`; `true` or a string enables pagination.
-fn parse_paging(fields: &Map<String, Value>) -> Result<Paged> {
+fn parse_paging(fields: &Map<String, Value>) -> Result<PageRequest> {
     let cursor = match given(fields, CURSOR) {
-        None | Some(Value::Bool(false)) => return Ok(Paged::default()),
+        None | Some(Value::Bool(false)) => return Ok(PageRequest::default()),
         Some(Value::Bool(true)) => None,
         Some(Value::String(text)) => Some(text),
         Some(other) => return Err(wrong_type(CURSOR, other, "true or a string")),
@@ -235,7 +235,7 @@ fn parse_paging(fields: &Map<String, Value>) -> Result<Paged> {
     let cursor = cursor
         .map(|text| Cursor::parse(text, pages_of))
         .transpose()?;
-    Ok(Paged {
+    Ok(PageRequest {
         cursor,
         pages_of: Some(pages_of),
     })
@@ -257,7 +257,7 @@ fn parse_as_of(fields: &Map<String, Value>, cursor: Option<&Cursor>) -> Result<O
         Some(_) if cursor.is_some() => {
             return Err(invalid(
                 AT,
-                "not expected with `cursor`, which names its state",
+                "not expected with `cursor`, which already fixes the seq",
             ));
         }
         Some(Value::Object(forms)) => forms,
@@ -286,10 +286,10 @@ pub(super) fn parse_ask(
     consistency: Consistency,
     allow_degraded: bool,
     paging: Paging,
-) -> Result<Ask> {
+) -> Result<Subquery> {
     check_names(fields)?;
     if let Some(by) = given(fields, "aggregate_by") {
-        return parse_aggregate(fields, by, paging).map(Ask::Totals);
+        return parse_aggregate(fields, by, paging).map(Subquery::Totals);
     }
     if given(fields, "group_by").is_some() {
         return Err(invalid("group_by", "needs `aggregate_by`"));
@@ -307,7 +307,7 @@ pub(super) fn parse_ask(
             "expected only when ranking by a vector",
         ));
     }
-    Ok(Ask::Rows(Query {
+    Ok(Subquery::Rows(Query {
         rank_by,
         limit,
         per: parse_per(fields)?,
@@ -363,10 +363,10 @@ fn check_names(fields: &Map<String, Value>) -> Result<()> {
                 return Err(Error::invalid(format!("`{name}` needs `queries`")));
             }
             "fusion" => {}
-            later if LATER.contains(&later) && off => {}
-            later if LATER.contains(&later) => return Err(unsupported(format!("`{later}`"))),
+            later if UNSUPPORTED.contains(&later) && off => {}
+            later if UNSUPPORTED.contains(&later) => return Err(unsupported(format!("`{later}`"))),
             _ => {
-                let known: Vec<&str> = names(&FIELDS).into_iter().chain(LATER).collect();
+                let known: Vec<&str> = names(&FIELDS).into_iter().chain(UNSUPPORTED).collect();
                 return Err(match other_names::in_query(name, fields) {
                     Some(form) => unknown_field_for(name, &form),
                     None => unknown_field(name, &known),
@@ -383,7 +383,7 @@ fn parse_ranking(fields: &Map<String, Value>, filtered: bool) -> Result<RankBy> 
             return Ok(RankBy::Id);
         }
         return Err(Error::invalid(
-            "the query asks nothing: expected `rank_by`, `aggregate_by` or `filters`",
+            "the query is empty: expected `rank_by`, `aggregate_by` or `filters`",
         ));
     };
     let rank_by = parse_rank(value)?;
@@ -402,7 +402,7 @@ fn parse_window(fields: &Map<String, Value>) -> Result<(usize, usize)> {
     };
     if offset.saturating_add(limit as u64) > limits::QUERY_LIMIT_MAX as u64 {
         return Err(Error::invalid(format!(
-            "`offset` and `limit` reach too far: expected a sum of at most {}, found {offset} and {limit}",
+            "`offset` and `limit` are too large: expected a sum of at most {}, found {offset} and {limit}",
             limits::QUERY_LIMIT_MAX
         )));
     }

@@ -96,7 +96,7 @@ fn parse_keys(keys: &[Value]) -> Result<RankBy> {
         }
         _ => Err(malformed(
             AT,
-            "invalid key of an order: expected [attribute, \"asc\" or \"desc\"]",
+            "invalid sort key: expected [attribute, \"asc\" or \"desc\"]",
         )),
     };
     keys.iter()

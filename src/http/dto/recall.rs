@@ -10,8 +10,8 @@ use super::reply::{Rows, encode};
 use super::shared::TARGET_RECALL;
 use crate::error::{Error, Result};
 use crate::filter;
-use crate::query::reply::{Answers, Found, RecallReport};
-use crate::query::request::{Ask, Consistency, Questions, RankBy, Recall};
+use crate::query::reply::{QueryResponse, RecallReport, SubqueryResult};
+use crate::query::request::{Consistency, QueryRequest, RankBy, Recall, Subquery};
 use crate::runtime::Meter;
 
 /// The fields of a recall request.
@@ -43,7 +43,7 @@ const TOP_K: usize = 10;
 /// Parses the body; `seed` picks the vectors.
 ///
 /// Errors: `InvalidRequest` for invalid JSON or values, `Malformed` for a wrong shape, or the meter's error.
-pub(in crate::http) fn parse_recall(body: &[u8], seed: u64, meter: &Meter) -> Result<Questions> {
+pub(in crate::http) fn parse_recall(body: &[u8], seed: u64, meter: &Meter) -> Result<QueryRequest> {
     let fields = parse_object(body, meter)?;
     if let Some(name) = fields.keys().find(|name| !is_known(&FIELDS, name)) {
         return Err(unknown_field(name, &names(&FIELDS)));
@@ -69,9 +69,9 @@ pub(in crate::http) fn parse_recall(body: &[u8], seed: u64, meter: &Meter) -> Re
         Some(_) => count("num", 1)?,
     };
     if rank_by.is_some() && searches != 1 {
-        return Err(invalid("num", "expected 1 or nothing beside `rank_by`"));
+        return Err(invalid("num", "must be 1 or omitted with `rank_by`"));
     }
-    let ask = Ask::Recall(Recall {
+    let ask = Subquery::Recall(Recall {
         searches,
         rank_by,
         top_k: count("top_k", TOP_K)?,
@@ -79,7 +79,7 @@ pub(in crate::http) fn parse_recall(body: &[u8], seed: u64, meter: &Meter) -> Re
         with_truth: parse_flag(&fields, "include_ground_truth")?,
         seed,
     });
-    Ok(Questions {
+    Ok(QueryRequest {
         asks: vec![ask],
         fuse: None,
         explain: false,
@@ -108,11 +108,9 @@ struct TruthView<'a> {
 }
 
 /// Encodes the response. Errors: `Internal` if the results lack a recall report, which would be a bug.
-pub(in crate::http) fn encode_recall(answers: &Answers) -> Result<Vec<u8>> {
-    let Some(Found::Recall(report)) = answers.found.first() else {
-        return Err(Error::internal(
-            "a measurement of recall found something else",
-        ));
+pub(in crate::http) fn encode_recall(answers: &QueryResponse) -> Result<Vec<u8>> {
+    let Some(SubqueryResult::Recall(report)) = answers.found.first() else {
+        return Err(Error::internal("a recall query returned no recall report"));
     };
     encode(&view(report))
 }

@@ -13,7 +13,7 @@ use serde_json::{Value as Json, json};
 use super::query::{AnswerForm, VectorEncoding};
 use crate::error::{Error, Result};
 use crate::query::reply::{
-    Answers, Computed, Coverage, Dist, Explanation, Found, Group, Row, Total,
+    ComputedValue, Coverage, Dist, Explanation, Group, QueryResponse, Row, SubqueryResult, Total,
 };
 use crate::text::Fragment;
 use crate::types::{DocId, Timestamp, Value};
@@ -25,7 +25,7 @@ const BILLED_BYTES_MIN: u64 = 256_000_000;
 const HEAD_BYTES: usize = 768;
 
 struct QueryReply<'a> {
-    answers: &'a Answers,
+    answers: &'a QueryResponse,
     form: AnswerForm,
     billing: Billing,
     performance: Performance,
@@ -63,7 +63,7 @@ impl Serialize for QueryReply<'_> {
 
 /// The result of one subquery.
 struct FoundView<'a> {
-    found: &'a Found,
+    found: &'a SubqueryResult,
     encoding: VectorEncoding,
 }
 
@@ -78,13 +78,13 @@ impl Serialize for FoundView<'_> {
 /// Writes a subquery's result under the key for its kind.
 fn found_entry<M: SerializeMap>(
     map: &mut M,
-    found: &Found,
+    found: &SubqueryResult,
     encoding: VectorEncoding,
 ) -> std::result::Result<(), M::Error> {
     match found {
-        Found::Rows(rows) => map.serialize_entry("rows", &Rows { rows, encoding }),
-        Found::Totals(totals) => map.serialize_entry("aggregations", &TotalsView(totals)),
-        Found::Groups {
+        SubqueryResult::Rows(rows) => map.serialize_entry("rows", &Rows { rows, encoding }),
+        SubqueryResult::Totals(totals) => map.serialize_entry("aggregations", &TotalsView(totals)),
+        SubqueryResult::Groups {
             keys,
             labels,
             groups,
@@ -97,7 +97,7 @@ fn found_entry<M: SerializeMap>(
             },
         ),
         // Both have their own response formats.
-        Found::Recall(_) | Found::Plan(_) => Ok(()),
+        SubqueryResult::Recall(_) | SubqueryResult::Plan(_) => Ok(()),
     }
 }
 
@@ -178,7 +178,7 @@ fn temperature(coverage: &Coverage) -> &'static str {
 
 /// Encodes a query response. Errors: `Internal` if serialization fails, which the types rule out.
 pub(in crate::http) fn encode_query(
-    answers: &Answers,
+    answers: &QueryResponse,
     form: AnswerForm,
     elapsed_ms: u64,
 ) -> Result<Vec<u8>> {
@@ -197,7 +197,7 @@ pub(in crate::http) fn encode_query(
 pub(in crate::http) fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>> {
     let mut bytes = Vec::with_capacity(HEAD_BYTES);
     serde_json::to_writer(&mut bytes, value)
-        .map_err(|error| Error::internal("the answer cannot be encoded").with_source(error))?;
+        .map_err(|error| Error::internal("cannot encode the response").with_source(error))?;
     Ok(bytes)
 }
 
@@ -235,8 +235,8 @@ impl Serialize for RowView<'_> {
         }
         for (name, computed) in &self.row.computed {
             match computed {
-                Computed::Dist(dist) => map.serialize_entry(&**name, &DistView(*dist))?,
-                Computed::Fragments(fragments) => {
+                ComputedValue::Dist(dist) => map.serialize_entry(&**name, &DistView(*dist))?,
+                ComputedValue::Fragments(fragments) => {
                     let fragments: Vec<Json> = fragments.iter().map(fragment_view).collect();
                     map.serialize_entry(&**name, &fragments)?;
                 }
@@ -414,17 +414,17 @@ fn nanoseconds(time: Timestamp) -> String {
 }
 
 /// Logical bytes of a subquery's result; an aggregate counts as 8.
-fn found_bytes(found: &Found) -> u64 {
+fn found_bytes(found: &SubqueryResult) -> u64 {
     match found {
-        Found::Rows(rows) => rows.iter().map(row_bytes).sum(),
-        Found::Totals(totals) => 8 * totals.len() as u64,
-        Found::Groups { groups, .. } => {
+        SubqueryResult::Rows(rows) => rows.iter().map(row_bytes).sum(),
+        SubqueryResult::Totals(totals) => 8 * totals.len() as u64,
+        SubqueryResult::Groups { groups, .. } => {
             let bytes = groups.iter().map(|group| {
                 group.key.iter().map(value_bytes).sum::<u64>() + 8 * group.totals.len() as u64
             });
             bytes.sum()
         }
-        Found::Recall(_) | Found::Plan(_) => 0,
+        SubqueryResult::Recall(_) | SubqueryResult::Plan(_) => 0,
     }
 }
 
@@ -446,10 +446,12 @@ fn row_bytes(row: &Row) -> u64 {
             .sum::<u64>()
 }
 
-fn computed_bytes(computed: &Computed) -> u64 {
+fn computed_bytes(computed: &ComputedValue) -> u64 {
     match computed {
-        Computed::Dist(_) => 8,
-        Computed::Fragments(fragments) => fragments.iter().map(|one| one.text.len() as u64).sum(),
+        ComputedValue::Dist(_) => 8,
+        ComputedValue::Fragments(fragments) => {
+            fragments.iter().map(|one| one.text.len() as u64).sum()
+        }
     }
 }
 

@@ -17,7 +17,7 @@ const NAME_BYTES: usize = 4 * size_of::<(Name, Name, usize)>() + HEAP_BYTES;
 
 const ID: &str = "an id: an unsigned integer or a string";
 
-type Parsed<T, E> = std::result::Result<T, E>;
+type ParseResult<T, E> = std::result::Result<T, E>;
 
 /// Reads `upsert_rows`; `None` for null.
 #[derive(Debug, Clone, Copy)]
@@ -31,7 +31,7 @@ pub(super) struct Rows<'a> {
 impl<'de> DeserializeSeed<'de> for Rows<'_> {
     type Value = Option<Vec<Document>>;
 
-    fn deserialize<D: Deserializer<'de>>(self, reader: D) -> Parsed<Self::Value, D::Error> {
+    fn deserialize<D: Deserializer<'de>>(self, reader: D) -> ParseResult<Self::Value, D::Error> {
         reader.deserialize_any(self)
     }
 }
@@ -43,11 +43,11 @@ impl<'de> Visitor<'de> for Rows<'_> {
         f.write_str("a sequence")
     }
 
-    fn visit_unit<E>(self) -> Parsed<Self::Value, E> {
+    fn visit_unit<E>(self) -> ParseResult<Self::Value, E> {
         Ok(None)
     }
 
-    fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Parsed<Self::Value, A::Error> {
+    fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> ParseResult<Self::Value, A::Error> {
         let mut documents = Vec::new();
         loop {
             let row = Row {
@@ -74,7 +74,7 @@ pub(super) struct Row<'a> {
 impl<'de> DeserializeSeed<'de> for Row<'_> {
     type Value = Document;
 
-    fn deserialize<D: Deserializer<'de>>(self, reader: D) -> Parsed<Document, D::Error> {
+    fn deserialize<D: Deserializer<'de>>(self, reader: D) -> ParseResult<Document, D::Error> {
         reader.deserialize_any(self)
     }
 }
@@ -86,7 +86,7 @@ impl<'de> Visitor<'de> for Row<'_> {
         f.write_str("a map")
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Parsed<Document, A::Error> {
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> ParseResult<Document, A::Error> {
         let scope = self.rows.scope;
         let mut id = None;
         let mut attributes = Vec::new();
@@ -127,7 +127,7 @@ struct Key<'a> {
 impl<'de> DeserializeSeed<'de> for Key<'_> {
     type Value = Name;
 
-    fn deserialize<D: Deserializer<'de>>(self, reader: D) -> Parsed<Name, D::Error> {
+    fn deserialize<D: Deserializer<'de>>(self, reader: D) -> ParseResult<Name, D::Error> {
         reader.deserialize_str(self)
     }
 }
@@ -139,7 +139,7 @@ impl Visitor<'_> for Key<'_> {
         f.write_str("an attribute name")
     }
 
-    fn visit_str<E: serde::de::Error>(self, name: &str) -> Parsed<Name, E> {
+    fn visit_str<E: serde::de::Error>(self, name: &str) -> ParseResult<Name, E> {
         let (scope, names) = (self.rows.scope, self.rows.names);
         let n_known = names.len();
         let shared = scope.lift(names.intern(name, self.row_idx))?;
@@ -159,7 +159,7 @@ struct Id<'a>(&'a Scope<'a>);
 impl<'de> DeserializeSeed<'de> for Id<'_> {
     type Value = RawValue;
 
-    fn deserialize<D: Deserializer<'de>>(self, reader: D) -> Parsed<RawValue, D::Error> {
+    fn deserialize<D: Deserializer<'de>>(self, reader: D) -> ParseResult<RawValue, D::Error> {
         let text = <&RawJson>::deserialize(reader)?.get();
         let found = match AnyRaw(self.0).read(text)? {
             RawValue::String(_) if escapes::has_replaced(text) => {
@@ -190,7 +190,7 @@ pub(super) struct Cells<'a> {
 impl<'de> DeserializeSeed<'de> for Cells<'_> {
     type Value = Option<Vec<RawValue>>;
 
-    fn deserialize<D: Deserializer<'de>>(self, reader: D) -> Parsed<Self::Value, D::Error> {
+    fn deserialize<D: Deserializer<'de>>(self, reader: D) -> ParseResult<Self::Value, D::Error> {
         reader.deserialize_any(self)
     }
 }
@@ -202,11 +202,11 @@ impl<'de> Visitor<'de> for Cells<'_> {
         f.write_str("a sequence")
     }
 
-    fn visit_unit<E>(self) -> Parsed<Self::Value, E> {
+    fn visit_unit<E>(self) -> ParseResult<Self::Value, E> {
         Ok(None)
     }
 
-    fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Parsed<Self::Value, A::Error> {
+    fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> ParseResult<Self::Value, A::Error> {
         let mut cells = Vec::new();
         loop {
             let next = self
@@ -230,7 +230,7 @@ pub(super) struct Columns<'a>(pub(super) Rows<'a>);
 impl<'de> DeserializeSeed<'de> for Columns<'_> {
     type Value = Option<Vec<Document>>;
 
-    fn deserialize<D: Deserializer<'de>>(self, reader: D) -> Parsed<Self::Value, D::Error> {
+    fn deserialize<D: Deserializer<'de>>(self, reader: D) -> ParseResult<Self::Value, D::Error> {
         reader.deserialize_any(self)
     }
 }
@@ -242,11 +242,11 @@ impl<'de> Visitor<'de> for Columns<'_> {
         f.write_str("a map")
     }
 
-    fn visit_unit<E>(self) -> Parsed<Self::Value, E> {
+    fn visit_unit<E>(self) -> ParseResult<Self::Value, E> {
         Ok(None)
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Parsed<Self::Value, A::Error> {
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> ParseResult<Self::Value, A::Error> {
         let scope = self.0.scope;
         let mut ids = None;
         let mut columns = Vec::new();

@@ -100,7 +100,7 @@ fn parse_id_kind(path: &str, config: &Value) -> Result<IdKind> {
             check_options(path, options, false)?;
             for option in ["regex", "glob"] {
                 if optional_bool(path, options, option)? == Some(true) {
-                    return Err(invalid(path, format!("`{option}` is not for `id`")));
+                    return Err(invalid(path, format!("`{option}` does not apply to `id`")));
                 }
             }
             type_name(path, options)?
@@ -137,7 +137,10 @@ fn parse_options(path: &str, options: &Map<String, Value>) -> Result<AttributeSp
     check_options(path, options, kind.is_vector())?;
     let filterable = optional_bool(path, options, "filterable")?;
     if filterable == Some(true) && !kind.may_filter() {
-        return Err(invalid(path, format!("`filterable` is not for {kind}")));
+        return Err(invalid(
+            path,
+            format!("`filterable` does not apply to {kind}"),
+        ));
     }
     let regex = optional_bool(path, options, "regex")?;
     let glob = optional_bool(path, options, "glob")?;
@@ -163,7 +166,10 @@ fn is_drop(path: &str, config: &Value) -> Result<bool> {
     match options.keys().find(|option| *option != "drop") {
         Some(other) if drops => Err(invalid(
             path,
-            format!("`drop` stands alone, found `{}`", clip(other)),
+            format!(
+                "`drop` cannot be combined with other options, found `{}`",
+                clip(other)
+            ),
         )),
         _ => Ok(drops),
     }

@@ -268,7 +268,7 @@ impl Parser<'_> {
             true => Ok(number),
             false => Err(invalid(
                 self.at,
-                format!("{what}: expected no number below 0, found {number}"),
+                format!("{what}: expected a non-negative number, found {number}"),
             )),
         }
     }

@@ -55,7 +55,9 @@ impl AnyRaw<'_> {
         }
         let mut reader = serde_json::Deserializer::from_str(text);
         // On a syntax error, reparsing the whole body recovers the position.
-        Plain(scope).deserialize(&mut reader).map_err(E::custom)
+        ValueVisitor(scope)
+            .deserialize(&mut reader)
+            .map_err(E::custom)
     }
 }
 
@@ -67,9 +69,9 @@ fn unescaped(text: &str) -> Option<&str> {
 
 /// The general parser: reads a value element by element.
 #[derive(Debug, Clone, Copy)]
-struct Plain<'a>(&'a Scope<'a>);
+struct ValueVisitor<'a>(&'a Scope<'a>);
 
-impl<'de> DeserializeSeed<'de> for Plain<'_> {
+impl<'de> DeserializeSeed<'de> for ValueVisitor<'_> {
     type Value = RawValue;
 
     fn deserialize<D: Deserializer<'de>>(
@@ -80,7 +82,7 @@ impl<'de> DeserializeSeed<'de> for Plain<'_> {
     }
 }
 
-impl<'de> Visitor<'de> for Plain<'_> {
+impl<'de> Visitor<'de> for ValueVisitor<'_> {
     type Value = RawValue;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -173,7 +175,7 @@ fn exact(value: &RawValue) -> Option<(f64, bool)> {
 
 /// Continues a list that turned out to contain more than numbers.
 fn mixed<'de, A: SeqAccess<'de>>(
-    plain: Plain<'_>,
+    plain: ValueVisitor<'_>,
     numbers: Vec<f64>,
     integers: bool,
     first_other: RawValue,

@@ -10,7 +10,7 @@ use super::by_filter::parse_patch_by_filter;
 use super::condition::parse_condition;
 use super::fields::{FILTER, Field, Shape, field, is_known, names};
 use super::json::{
-    self, Scope, Seen, Step, unknown_field, unknown_field_for, unsupported, wrong_type,
+    self, KeySet, Scope, Step, unknown_field, unknown_field_for, unsupported, wrong_type,
 };
 use super::other_names;
 use super::rows::{Cells, Columns, Rows};
@@ -107,7 +107,7 @@ pub(in crate::http) const FIELDS: [Field; 17] = [
 ];
 
 /// API fields that this version rejects as unsupported.
-const LATER: [&str; 5] = [
+const UNSUPPORTED: [&str; 5] = [
     "copy_from_namespace",
     "branch_from_namespace",
     "encryption",
@@ -115,7 +115,7 @@ const LATER: [&str; 5] = [
     "ttl_seconds",
 ];
 
-type Parsed<T, E> = std::result::Result<T, E>;
+type ParseResult<T, E> = std::result::Result<T, E>;
 
 /// Parses the body of a write.
 ///
@@ -221,7 +221,7 @@ struct Body<'a> {
 impl<'de> DeserializeSeed<'de> for Body<'_> {
     type Value = Fields;
 
-    fn deserialize<D: Deserializer<'de>>(self, reader: D) -> Parsed<Fields, D::Error> {
+    fn deserialize<D: Deserializer<'de>>(self, reader: D) -> ParseResult<Fields, D::Error> {
         reader.deserialize_any(self)
     }
 }
@@ -233,10 +233,10 @@ impl<'de> Visitor<'de> for Body<'_> {
         f.write_str("a map such as {\"upsert_rows\": [{\"id\": 1}]}")
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Parsed<Fields, A::Error> {
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> ParseResult<Fields, A::Error> {
         let scope = self.upserts.scope;
         let mut fields = Fields::default();
-        let mut seen = Seen::default();
+        let mut seen = KeySet::default();
         while let Some(name) = map.next_key::<String>()? {
             seen.note(scope, &name)?;
             match name.as_str() {
@@ -253,7 +253,7 @@ impl<'de> Visitor<'de> for Body<'_> {
                     fields.batch.has_deletes = deletes.is_some();
                     fields.batch.deletes = deletes.unwrap_or_default();
                 }
-                known if is_known(&FIELDS, known) || LATER.contains(&known) => {
+                known if is_known(&FIELDS, known) || UNSUPPORTED.contains(&known) => {
                     let value = json::next_tree(scope, &mut map)?;
                     scope.lift(set_small(&mut fields, known, &value))?;
                 }
@@ -268,7 +268,7 @@ fn rows<'de, A: MapAccess<'de>>(
     name: &str,
     rows: Rows<'_>,
     map: &mut A,
-) -> Parsed<Option<Vec<Document>>, A::Error> {
+) -> ParseResult<Option<Vec<Document>>, A::Error> {
     let step = Step::Field(Name::from(name));
     rows.scope.within(step, || map.next_value_seed(rows))
 }
@@ -277,7 +277,7 @@ fn columns<'de, A: MapAccess<'de>>(
     name: &str,
     rows: Rows<'_>,
     map: &mut A,
-) -> Parsed<Option<Vec<Document>>, A::Error> {
+) -> ParseResult<Option<Vec<Document>>, A::Error> {
     let step = Step::Field(Name::from(name));
     rows.scope
         .within(step, || map.next_value_seed(Columns(rows)))
@@ -287,7 +287,7 @@ fn unknown_write_field(name: &str) -> Error {
     if let Some(form) = other_names::in_write(name) {
         return unknown_field_for(name, form);
     }
-    let known: Vec<&str> = names(&FIELDS).into_iter().chain(LATER).collect();
+    let known: Vec<&str> = names(&FIELDS).into_iter().chain(UNSUPPORTED).collect();
     unknown_field(name, &known)
 }
 

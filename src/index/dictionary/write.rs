@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use super::{BLOCK_BYTES, Dictionary, Place, RESTART, shared_bytes};
+use super::{BLOCK_BYTES, BlockMeta, Dictionary, RESTART, shared_bytes};
 use crate::error::{Error, Result};
 use crate::index::cursor::put_varint;
 use crate::index::postings::{self, INLINE_ROWS, ListForm};
@@ -12,7 +12,7 @@ use crate::index::postings::{self, INLINE_ROWS, ListForm};
 pub(in crate::index) struct DictionaryWriter {
     entries: Vec<u8>,
     lists: Vec<u8>,
-    places: Vec<Place>,
+    places: Vec<BlockMeta>,
     n_values: u32,
     /// The current block.
     block: Vec<u8>,
@@ -43,7 +43,7 @@ impl DictionaryWriter {
         put: impl FnOnce(&mut Vec<u8>, bool) -> Result<ListForm>,
     ) -> Result<()> {
         if self.n_values > 0 && key <= self.last.as_slice() {
-            return Err(Error::internal("values of a dictionary do not ascend"));
+            return Err(Error::internal("dictionary keys are not sorted"));
         }
         let room = self.block.len() + self.restarts.len() + key.len() + 96;
         if self.in_block > 0 && room > BLOCK_BYTES {
@@ -51,7 +51,7 @@ impl DictionaryWriter {
         }
         if self.in_block == 0 {
             self.lists_base = self.lists.len();
-            self.places.push(Place {
+            self.places.push(BlockMeta {
                 separator: separator(&self.last, key).into(),
                 offset: self.entries.len() as u64,
                 ordinal: self.n_values,

@@ -123,5 +123,5 @@ pub(super) fn each_row<'a>(
 }
 
 fn too_many() -> Error {
-    Error::internal("an index has more entries than it can number")
+    Error::internal("too many entries for a sparse index")
 }

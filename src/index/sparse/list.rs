@@ -22,7 +22,7 @@ const WHAT: &str = "list of a dimension";
 
 /// The last row and weight bounds of a run of entries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Ends {
+pub(super) struct BlockBounds {
     pub(super) last: u32,
     /// Weights as the bits of 16-bit floats.
     pub(super) least: u16,
@@ -46,7 +46,7 @@ pub(super) fn widen(weight: u16) -> f64 {
     f64::from(f32::from_bits(bits) * SCALE)
 }
 
-impl Ends {
+impl BlockBounds {
     /// Computes the bounds; `None` if there are no entries.
     pub(super) fn of(rows: &[u32], weights: &[u16]) -> Option<Self> {
         Some(Self {
@@ -116,7 +116,7 @@ impl Ends {
 pub(super) struct Chunk {
     /// File offset.
     start: u64,
-    pub(super) ends: Ends,
+    pub(super) ends: BlockBounds,
 }
 
 /// The directory of a list.
@@ -134,7 +134,7 @@ pub(super) struct List {
 pub(super) struct Block {
     /// The last row of the previous block.
     pub(super) after: Option<u32>,
-    pub(super) ends: Ends,
+    pub(super) ends: BlockBounds,
     /// Byte range within the chunk.
     pub(super) bytes: Range<usize>,
     /// The entry count.
@@ -185,9 +185,9 @@ impl List {
         let mut chunks: Vec<Chunk> = Vec::with_capacity(self.n_chunks());
         let mut start = self.range.start;
         if self.n_chunks() == 1 {
-            let mut all: Option<Ends> = None;
+            let mut all: Option<BlockBounds> = None;
             for _ in 0..self.count.div_ceil(BLOCK_ENTRIES) {
-                let ends = Ends::read(&mut reader, all.map(|all| all.last), n_rows)?;
+                let ends = BlockBounds::read(&mut reader, all.map(|all| all.last), n_rows)?;
                 reader.bytes(2)?;
                 all = Some(all.map_or(ends, |all| all.and(ends)));
             }
@@ -197,7 +197,7 @@ impl List {
             start = start.saturating_add(bytes.len() as u64);
             for _ in 0..self.n_chunks() {
                 let after = chunks.last().map(|chunk| chunk.ends.last);
-                let ends = Ends::read(&mut reader, after, n_rows)?;
+                let ends = BlockBounds::read(&mut reader, after, n_rows)?;
                 chunks.push(Chunk { start, ends });
                 start = start.saturating_add(u64::from(reader.u32()?));
             }
@@ -250,7 +250,7 @@ impl List {
         let mut start = n_blocks * HEAD_BYTES;
         for _ in 0..n_blocks {
             // The chunk's last row is already known to be within the segment.
-            let ends = Ends::read(&mut heads, after, chunk.ends.last.saturating_add(1))?;
+            let ends = BlockBounds::read(&mut heads, after, chunk.ends.last.saturating_add(1))?;
             let length = heads.bytes(2)?.first_chunk::<2>();
             let end = start + length.map_or(0, |length| usize::from(u16::from_le_bytes(*length)));
             blocks.push(Block {
@@ -312,14 +312,14 @@ pub(super) fn put_list(out: &mut Vec<u8>, rows: &[u32], weights: &[u16]) {
     let mut after = None;
     for (rows, weights) in parts {
         let (mut heads, mut blocks) = (Vec::new(), Vec::new());
-        let ends = Ends::of(rows, weights);
+        let ends = BlockBounds::of(rows, weights);
         let parts = rows
             .chunks(BLOCK_ENTRIES)
             .zip(weights.chunks(BLOCK_ENTRIES));
         for (rows, weights) in parts {
             let start = blocks.len();
             put_block(&mut blocks, after, rows, weights);
-            if let Some(ends) = Ends::of(rows, weights) {
+            if let Some(ends) = BlockBounds::of(rows, weights) {
                 ends.put(&mut heads);
             }
             // At most 1 + 128 x (4 + 2).

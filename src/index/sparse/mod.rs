@@ -8,16 +8,16 @@
 mod build;
 mod list;
 mod open;
-mod prove;
 #[cfg(test)]
 mod tests;
 mod top;
+mod verify;
 
 use std::ops::Range;
 
 pub use build::{SparseDraft, build_sparse};
-pub use prove::prove_sparse;
-pub use top::{Scored, SparseTop};
+pub use top::{ScoredRow, SparseTop};
+pub use verify::verify_sparse;
 
 use super::attribute::Section;
 use super::cursor::Reader;

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::ops::Range;
 
-use super::list::{Block, Ends, Entries, List, widen};
+use super::list::{Block, BlockBounds, Entries, List, widen};
 use crate::error::Result;
 use crate::index::cursor::corrupt;
 use crate::index::pages::Pages;
@@ -65,7 +65,7 @@ pub(super) struct Term {
 #[derive(Debug)]
 pub(super) enum Source {
     /// In memory.
-    Few(Ends),
+    Few(BlockBounds),
     /// In the file.
     Many(List),
 }
@@ -84,7 +84,7 @@ impl Term {
     pub(super) fn few(weight: f64, bytes: &[u8], count: usize, n_rows: u32) -> Result<Self> {
         let mut entries: Box<Entries> = Box::default();
         entries.read(bytes, count, (None, n_rows))?;
-        let ends = Ends::of(entries.rows(), entries.weights());
+        let ends = BlockBounds::of(entries.rows(), entries.weights());
         let ends = ends.ok_or_else(|| corrupt("rows of a dimension", "some", "none"))?;
         Ok(Self {
             weight,
@@ -134,7 +134,7 @@ impl Term {
     ) -> Result<Cursor<'a>> {
         let (mut blocks, mut bytes) = (Vec::new(), Vec::new());
         match &self.source {
-            Source::Few(ends) => blocks.push(Opened {
+            Source::Few(ends) => blocks.push(LoadedBlock {
                 number: 0,
                 chunk: 0,
                 block: Block {
@@ -149,7 +149,7 @@ impl Term {
                     let chunk = pages.get(list.chunk_range(at))?;
                     let first = at * super::list::CHUNK_BLOCKS;
                     let of_chunk = list.blocks(at, &chunk)?.into_iter().enumerate();
-                    blocks.extend(of_chunk.map(|(at, block)| Opened {
+                    blocks.extend(of_chunk.map(|(at, block)| LoadedBlock {
                         number: first + at,
                         chunk: bytes.len(),
                         block,
@@ -169,7 +169,7 @@ impl Term {
 
 /// A block of a loaded chunk.
 #[derive(Debug)]
-struct Opened {
+struct LoadedBlock {
     /// Index within the list.
     number: usize,
     chunk: usize,
@@ -178,7 +178,7 @@ struct Opened {
 
 /// A dimension's statistics within a window.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Share {
+pub(super) struct WindowStats {
     /// An upper bound on the contribution to any row.
     pub(super) best: f64,
     /// The estimated entry count.
@@ -189,7 +189,7 @@ pub(super) struct Share {
 #[derive(Debug)]
 pub(super) struct Cursor<'a> {
     term: &'a mut Term,
-    blocks: Vec<Opened>,
+    blocks: Vec<LoadedBlock>,
     bytes: Vec<Cow<'a, [u8]>>,
     /// The first block that does not end before the window.
     next: usize,
@@ -201,12 +201,12 @@ impl Cursor<'_> {
     }
 
     /// Seeks forward to a window and returns the term's statistics there. Errors: `Corrupted`.
-    pub(super) fn go_to(&mut self, window: &Window) -> Result<Share> {
+    pub(super) fn seek(&mut self, window: &Window) -> Result<WindowStats> {
         let rows = &window.rows;
         let passed = self.blocks.iter().skip(self.next);
         let passed = passed.take_while(|opened| opened.block.ends.last < rows.start);
         self.next += passed.count();
-        let mut share = Share::default();
+        let mut share = WindowStats::default();
         let mut at = self.next;
         while let Some(opened) = self.blocks.get(at) {
             let (first, ends) = (opened.block.first(), opened.block.ends);

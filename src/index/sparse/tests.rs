@@ -7,11 +7,13 @@ use arrow::array::RecordBatch;
 use bytes::Bytes;
 use half::f16;
 
-use super::list::{BLOCK_ENTRIES, CHUNK_ENTRIES, Ends, Entries, List, put_block, put_list, widen};
+use super::list::{
+    BLOCK_ENTRIES, BlockBounds, CHUNK_ENTRIES, Entries, List, put_block, put_list, widen,
+};
 use super::*;
 use crate::filter::RowMask;
 use crate::index::pages::{Pages, Work};
-use crate::index::tests::Seeded;
+use crate::index::tests::TestRng;
 use crate::rows::sparse::Entry;
 use crate::rows::{self, RowsBuilder, SparseColumn};
 use crate::types::{AttrId, AttributeType, DocId, IdKind, NamespaceSchema, Value};
@@ -20,7 +22,7 @@ const ATTR: AttrId = AttrId(0);
 /// Bytes of the file before the index.
 const BEFORE: usize = 70_001;
 
-impl Seeded {
+impl TestRng {
     /// An f16-representable weight: arbitrary, or from a small set so that products tie and cancel.
     fn weight(&mut self) -> f32 {
         if self.below(3) == 0 {
@@ -65,7 +67,7 @@ fn dim(number: u64) -> Arc<str> {
     }
 }
 
-fn vector(spread: Spread, row: u64, seeded: &mut Seeded) -> Value {
+fn vector(spread: Spread, row: u64, seeded: &mut TestRng) -> Value {
     if spread != Spread::One && seeded.below(9) == 0 {
         return Value::Null;
     }
@@ -109,7 +111,7 @@ fn schema() -> NamespaceSchema {
 }
 
 /// Rows, best first, and the bits of their scores.
-type Ranked = Vec<(u32, u64)>;
+type Ranking = Vec<(u32, u64)>;
 
 /// Rows of one attribute and the lists over them.
 struct Sample {
@@ -122,7 +124,7 @@ struct Sample {
 
 impl Sample {
     fn new(spread: Spread, n_rows: usize, seed: u64) -> Self {
-        let mut seeded = Seeded(seed);
+        let mut seeded = TestRng(seed);
         let values = (0..n_rows as u64).map(|row| vector(spread, row, &mut seeded));
         Self::of(&values.collect::<Vec<_>>())
     }
@@ -170,7 +172,7 @@ impl Sample {
     }
 
     /// The brute-force top `k`: scores all rows, then sorts.
-    fn expected(&self, query: &[Entry], rows: &RowMask, k: usize) -> Ranked {
+    fn expected(&self, query: &[Entry], rows: &RowMask, k: usize) -> Ranking {
         let column = rows::column(&self.whole, ATTR).unwrap();
         let column = SparseColumn::of(column.as_ref()).unwrap();
         let wanted = rows.iter().filter(|row| !column.is_null(*row));
@@ -189,13 +191,13 @@ impl Sample {
         rows: &RowMask,
         k: usize,
         file: &Bytes,
-    ) -> Result<(Ranked, Vec<u64>)> {
+    ) -> Result<(Ranking, Vec<u64>)> {
         let (index, rows) = (Arc::clone(&self.index), Arc::new(rows.clone()));
         let mut top = SparseTop::new(index, query.into(), rows, k);
         let mut pages = Pages::new();
         let mut rounds = Vec::new();
         loop {
-            if let Some(found) = top.go_on(&mut pages)? {
+            if let Some(found) = top.resume(&mut pages)? {
                 let found = found.iter().map(|one| (one.row, one.score.to_bits()));
                 return Ok((found.collect(), rounds));
             }
@@ -212,7 +214,7 @@ impl Sample {
 }
 
 /// A query that mixes present and absent dimensions.
-fn query(spread: Spread, n_rows: usize, seeded: &mut Seeded) -> Vec<Entry> {
+fn query(spread: Spread, n_rows: usize, seeded: &mut TestRng) -> Vec<Entry> {
     let count = 1 + seeded.below(14);
     let dims = match spread {
         Spread::Stretches => n_rows as u64 / 300 + 6,
@@ -243,10 +245,10 @@ fn first_rows_and_their_scores_are_those_of_rows_evaluated_one_by_one() {
     for (seed, spread) in (1..).zip(SPREADS) {
         for n_rows in [1, 15, 16, 17, 127, 128, 129, 2_049, 8_193, 20_000] {
             let sample = Sample::new(spread, n_rows, seed);
-            prove_sparse(&sample.index, &sample.chunks, ATTR, &sample.pages()).unwrap();
+            verify_sparse(&sample.index, &sample.chunks, ATTR, &sample.pages()).unwrap();
             let again = sample.decode(&sample.index.encode()).unwrap();
             assert_eq!(again, *sample.index);
-            let mut seeded = Seeded(seed + 100);
+            let mut seeded = TestRng(seed + 100);
             for (k, one_in) in [
                 (0, 1),
                 (1, 1),
@@ -310,7 +312,7 @@ fn values_that_no_request_can_bring_make_no_lists() {
 
 #[test]
 fn list_of_any_length_comes_back() {
-    let mut seeded = Seeded(9);
+    let mut seeded = TestRng(9);
     for count in [
         1,
         2,
@@ -396,10 +398,10 @@ fn weights_widen_to_what_they_are_and_ends_order_them() {
     }
     let bits = |weight| f16::from_f32(weight).to_bits();
     let weights = [0.0, -0.0, 3.0, -2.0, 2.5, -1.0].map(bits);
-    let ends = Ends::of(&[0, 1, 2, 3, 4, 5], &weights).unwrap();
+    let ends = BlockBounds::of(&[0, 1, 2, 3, 4, 5], &weights).unwrap();
     assert_eq!((ends.least, ends.most), (bits(-2.0), bits(3.0)));
     assert_eq!((ends.best(2.0), ends.best(-2.0)), (6.0, 4.0));
-    let positive = Ends::of(&[0], &[bits(3.0)]).unwrap();
+    let positive = BlockBounds::of(&[0], &[bits(3.0)]).unwrap();
     assert_eq!((positive.best(2.0), positive.best(-2.0)), (6.0, 0.0));
 }
 
@@ -441,7 +443,7 @@ fn search_of_long_lists_passes_over_what_cannot_enter() {
 fn damaged_lists_are_refused_or_do_not_prove_but_never_panic() {
     for (seed, spread) in (40..).zip([Spread::Skewed(300), Spread::One]) {
         let sample = Sample::new(spread, 9_000, seed);
-        let mut seeded = Seeded(seed);
+        let mut seeded = TestRng(seed);
         let queries: Vec<Vec<Entry>> = (0..3).map(|_| query(spread, 9_000, &mut seeded)).collect();
         let all = RowMask::all(9_000);
         let directory = sample.index.encode();
@@ -452,7 +454,7 @@ fn damaged_lists_are_refused_or_do_not_prove_but_never_panic() {
             let Ok(index) = sample.decode(&damaged) else {
                 continue;
             };
-            let proof = prove_sparse(&index, &sample.chunks, ATTR, &sample.pages());
+            let proof = verify_sparse(&index, &sample.chunks, ATTR, &sample.pages());
             // A different separator between the same keys is equally valid.
             let same = index.encode().len() == directory.len();
             assert!(proof.is_err() || same, "directory {at}");
@@ -463,7 +465,7 @@ fn damaged_lists_are_refused_or_do_not_prove_but_never_panic() {
             damaged[at] ^= 1 << (at % 8);
             let damaged: Bytes = damaged.into();
             let pages = Pages::whole(&damaged);
-            let proof = prove_sparse(&sample.index, &sample.chunks, ATTR, &pages);
+            let proof = verify_sparse(&sample.index, &sample.chunks, ATTR, &pages);
             assert!(proof.is_err(), "{spread:?}: byte {at}");
             for query in &queries {
                 // Checksums normally catch this. A wrong result or an error is fine; a panic is not.
@@ -500,8 +502,8 @@ fn lists_of_other_rows_do_not_prove() {
     let sample = Sample::new(Spread::Skewed(40), 900, 4);
     let other = Sample::new(Spread::Skewed(40), 900, 5);
     let pages = sample.pages();
-    assert!(prove_sparse(&sample.index, &other.chunks, ATTR, &pages).is_err());
-    assert!(prove_sparse(&sample.index, &sample.chunks[..1], ATTR, &pages).is_err());
+    assert!(verify_sparse(&sample.index, &other.chunks, ATTR, &pages).is_err());
+    assert!(verify_sparse(&sample.index, &sample.chunks[..1], ATTR, &pages).is_err());
     // Change one weight; then move it to the next row.
     let one = |weight| Value::Sparse(vec![(dim(3), weight)].into());
     let lists = Sample::of(&[one(1.0), one(2.0), Value::Null]);
@@ -511,6 +513,6 @@ fn lists_of_other_rows_do_not_prove() {
         [one(2.0), one(1.0), Value::Null],
     ] {
         let other = Sample::of(&values);
-        assert!(prove_sparse(&lists.index, &other.chunks, ATTR, &lists.pages()).is_err());
+        assert!(verify_sparse(&lists.index, &other.chunks, ATTR, &lists.pages()).is_err());
     }
 }

@@ -37,7 +37,7 @@ const RESERVED_MAX: usize = 1_024;
 
 /// A row and its product with the query.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub struct Scored {
+pub struct ScoredRow {
     /// The row number.
     pub row: u32,
     /// The score; always positive.
@@ -247,7 +247,7 @@ impl SparseTop {
     ) -> Result<()> {
         let mut shares = Vec::with_capacity(cursors.len());
         for cursor in cursors.iter_mut() {
-            shares.push(cursor.go_to(&window)?);
+            shares.push(cursor.seek(&window)?);
         }
         let mut worst = self.worst();
         let bests: Vec<f64> = shares.iter().map(|share| share.best).collect();
@@ -380,9 +380,9 @@ fn deciding(bests: &[f64], worst: f64) -> Option<Vec<bool>> {
 
 impl Work for SparseTop {
     /// The rows, best first.
-    type Found = Vec<Scored>;
+    type Output = Vec<ScoredRow>;
 
-    fn go_on(&mut self, pages: &mut Pages) -> Result<Option<Vec<Scored>>> {
+    fn resume(&mut self, pages: &mut Pages) -> Result<Option<Vec<ScoredRow>>> {
         if self.k == 0 || self.rows.count() == 0 {
             return Ok(Some(Vec::new()));
         }
@@ -404,7 +404,7 @@ impl Work for SparseTop {
                     let plan = self.plan();
                     if plan.strides.is_empty() {
                         let kept = std::mem::take(&mut self.kept).into_sorted_vec().into_iter();
-                        let scored = kept.map(|(Reverse(bits), row)| Scored {
+                        let scored = kept.map(|(Reverse(bits), row)| ScoredRow {
                             row,
                             score: f64::from_bits(bits),
                         });

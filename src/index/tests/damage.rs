@@ -22,7 +22,7 @@ fn directory_comes_back_and_a_damaged_one_is_refused_or_legal_but_never_panics()
                     continue;
                 };
                 // The footer hash normally catches this.
-                let _ = prove(&index, &sample.chunks, ATTR, &sample.pages());
+                let _ = verify(&index, &sample.chunks, ATTR, &sample.pages());
             }
         }
     }
@@ -50,14 +50,14 @@ fn flipped_byte_in_any_section_is_an_error_or_changes_no_answer() {
         (AttributeType::Array(ScalarType::Bool), Spread::Wild, 9_000),
     ] {
         let sample = Sample::new(kind, spread, n_rows, 9);
-        let leaves = sample.leaves(&mut Seeded(3));
+        let leaves = sample.leaves(&mut TestRng(3));
         let step = (sample.file.len() - BEFORE).div_ceil(700);
         let mut refused = 0;
         for at in (BEFORE..sample.file.len()).step_by(step) {
             let mut damaged = sample.file.to_vec();
             damaged[at] ^= 1 << (at % 8);
             let damaged = Bytes::from(damaged);
-            let proof = prove(&sample.index, &sample.chunks, ATTR, &Pages::whole(&damaged));
+            let proof = verify(&sample.index, &sample.chunks, ATTR, &Pages::whole(&damaged));
             let Err(error) = proof else {
                 for leaf in &leaves {
                     let (found, _) = sample.select(leaf, &damaged).unwrap();
@@ -83,12 +83,12 @@ fn index_of_other_rows_does_not_prove() {
         let sample = Sample::new(kind, Spread::Few(50), 900, 4);
         let other = Sample::new(kind, Spread::Few(50), 900, 5);
         assert!(
-            prove(&sample.index, &other.chunks, ATTR, &sample.pages()).is_err(),
+            verify(&sample.index, &other.chunks, ATTR, &sample.pages()).is_err(),
             "{kind}"
         );
         let fewer = &sample.chunks[..1];
         assert!(
-            prove(&sample.index, fewer, ATTR, &sample.pages()).is_err(),
+            verify(&sample.index, fewer, ATTR, &sample.pages()).is_err(),
             "{kind}"
         );
     }

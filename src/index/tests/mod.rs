@@ -24,9 +24,9 @@ use crate::types::{
 const ATTR: AttrId = AttrId(0);
 
 /// A small RNG (SplitMix64).
-pub(in crate::index) struct Seeded(pub(in crate::index) u64);
+pub(in crate::index) struct TestRng(pub(in crate::index) u64);
 
-impl Seeded {
+impl TestRng {
     pub(in crate::index) fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;
@@ -62,7 +62,7 @@ const SPREADS: [Spread; 6] = [
     Spread::Nothing,
 ];
 
-fn scalar(kind: ScalarType, spread: Spread, row: u64, seeded: &mut Seeded) -> Value {
+fn scalar(kind: ScalarType, spread: Spread, row: u64, seeded: &mut TestRng) -> Value {
     let number = match spread {
         Spread::Few(values) => seeded.below(values),
         Spread::Rising => row / 3,
@@ -93,7 +93,7 @@ fn scalar(kind: ScalarType, spread: Spread, row: u64, seeded: &mut Seeded) -> Va
     }
 }
 
-fn value(kind: AttributeType, spread: Spread, row: u64, seeded: &mut Seeded) -> Value {
+fn value(kind: AttributeType, spread: Spread, row: u64, seeded: &mut TestRng) -> Value {
     if spread == Spread::Nothing || (spread != Spread::Few(1) && seeded.below(5) == 0) {
         return Value::Null;
     }
@@ -124,7 +124,7 @@ const BEFORE: usize = 70_001;
 
 impl Sample {
     fn new(kind: AttributeType, spread: Spread, n_rows: usize, seed: u64) -> Self {
-        let mut seeded = Seeded(seed);
+        let mut seeded = TestRng(seed);
         let values = (0..n_rows as u64).map(|row| value(kind, spread, row, &mut seeded));
         Self::of(kind, values.collect())
     }
@@ -191,15 +191,15 @@ impl Sample {
     /// Evaluates a filter on the index in `file`; returns the rows and the round count.
     fn select(&self, filter: &BoundFilter, file: &Bytes) -> crate::error::Result<(RowMask, usize)> {
         let lookup = |attr| match attr == ATTR {
-            true => Indexed::By(Arc::clone(&self.index)),
-            false => Indexed::Absent,
+            true => IndexCoverage::By(Arc::clone(&self.index)),
+            false => IndexCoverage::Absent,
         };
         let stats = nothing_known();
         let mut selection = Selection::new(filter, self.values.len(), &stats, &lookup, &[]);
         let mut pages = Pages::new();
         let mut rounds = 0;
         loop {
-            if let Some(rows) = selection.go_on(&mut pages)? {
+            if let Some(rows) = selection.resume(&mut pages)? {
                 return Ok((rows, rounds));
             }
             let ranges = pages.end_round();
@@ -210,7 +210,7 @@ impl Sample {
     }
 
     /// Single-leaf filters of every kind, with both present and absent operands.
-    fn leaves(&self, seeded: &mut Seeded) -> Vec<BoundFilter> {
+    fn leaves(&self, seeded: &mut TestRng) -> Vec<BoundFilter> {
         let (AttributeType::Scalar(kind) | AttributeType::Array(kind)) = self.kind else {
             return Vec::new();
         };
@@ -291,10 +291,10 @@ fn kinds() -> Vec<AttributeType> {
 }
 
 /// Runs work against a file; returns the result and the round count.
-fn run<W: Work>(mut work: W, file: &Bytes) -> (W::Found, usize) {
+fn run<W: Work>(mut work: W, file: &Bytes) -> (W::Output, usize) {
     let mut pages = Pages::new();
     for rounds in 0.. {
-        if let Some(found) = work.go_on(&mut pages).unwrap() {
+        if let Some(found) = work.resume(&mut pages).unwrap() {
             return (found, rounds);
         }
         let ranges = pages.end_round();

@@ -10,8 +10,8 @@ fn selection_of_every_leaf_finds_what_rows_evaluated_one_by_one_do() {
             .flat_map(|spread| [1, 64, 1_025, 20_000].map(|n_rows| (spread, n_rows)))
         {
             let sample = Sample::new(kind, spread, n_rows, seed);
-            prove(&sample.index, &sample.chunks, ATTR, &sample.pages()).unwrap();
-            for leaf in sample.leaves(&mut Seeded(seed)) {
+            verify(&sample.index, &sample.chunks, ATTR, &sample.pages()).unwrap();
+            for leaf in sample.leaves(&mut TestRng(seed)) {
                 let (found, _) = sample.select(&leaf, &sample.file).unwrap();
                 let expected = filter::eval(&leaf, &sample.whole);
                 assert!(found == expected, "{kind} {spread:?} {n_rows}: {leaf:?}");
@@ -24,7 +24,7 @@ fn selection_of_every_leaf_finds_what_rows_evaluated_one_by_one_do() {
 fn selection_of_trees_finds_what_rows_evaluated_one_by_one_do() {
     for (seed, kind) in (100..).zip(kinds()) {
         let sample = Sample::new(kind, Spread::Few(40), 3_000, seed);
-        let mut seeded = Seeded(seed);
+        let mut seeded = TestRng(seed);
         for _ in 0..40 {
             let mut leaves = sample.leaves(&mut seeded);
             let mut pick = || leaves.swap_remove(seeded.below(leaves.len() as u64) as usize);
@@ -64,8 +64,8 @@ fn filter_that_indexes_answer_in_part_is_divided() {
         5,
     );
     let lookup = |attr| match attr {
-        ATTR => Indexed::By(Arc::clone(&sample.index)),
-        _ => Indexed::Not,
+        ATTR => IndexCoverage::By(Arc::clone(&sample.index)),
+        _ => IndexCoverage::Not,
     };
     let here = BoundFilter::Missing(ATTR);
     let there = BoundFilter::Missing(AttrId(1));
@@ -100,7 +100,7 @@ fn ids_and_operands_of_other_types_are_left_to_rows() {
         100,
         5,
     );
-    let lookup = |_| Indexed::By(Arc::clone(&sample.index));
+    let lookup = |_| IndexCoverage::By(Arc::clone(&sample.index));
     let compare = |target, operand| BoundFilter::Compare {
         target,
         comparison: Comparison::Eq,
@@ -194,11 +194,11 @@ fn range_over_an_ordered_column_reads_the_groups_at_its_ends_alone() {
             operand: Value::Uint(150_000),
         },
     ]);
-    let lookup = |_| Indexed::By(Arc::clone(&sample.index));
+    let lookup = |_| IndexCoverage::By(Arc::clone(&sample.index));
     let stats = nothing_known();
     let mut selection = Selection::new(&range, 200_000, &stats, &lookup, &[]);
     let mut pages = Pages::new();
-    assert!(selection.go_on(&mut pages).unwrap().is_none());
+    assert!(selection.resume(&mut pages).unwrap().is_none());
     let ranges = pages.end_round();
     let bytes: u64 = ranges.iter().map(|range| range.end - range.start).sum();
     assert_eq!(ranges.len(), 2);
@@ -243,7 +243,7 @@ fn estimate_of_ranges_and_single_values_is_near_what_they_match() {
             ]),
         ),
     ] {
-        let lookup = |_| Indexed::By(Arc::clone(&sample.index));
+        let lookup = |_| IndexCoverage::By(Arc::clone(&sample.index));
         let guess = estimate(&filter, &nothing_known(), &lookup);
         let exact = filter::eval(&filter, &sample.whole).count() as f64;
         let exact = exact / sample.values.len() as f64;

@@ -11,13 +11,13 @@ fn first_rows_by_columns_are_those_of_a_sort() {
             .zip([900, 1_024, 40_000, 20_000, 17_000, 5])
         {
             let sample = Sample::new(kind, spread, n_rows, seed);
-            let mut seeded = Seeded(seed);
+            let mut seeded = TestRng(seed);
             for (k, one_in) in [(1, 1), (10, 1), (100, 3), (n_rows, 2), (7, 500), (0, 1)] {
                 let rows = RowMask::from_fn(n_rows, |_| seeded.below(one_in) == 0);
                 for descending in [false, true] {
                     let index = Arc::clone(&sample.index);
                     let keys = vec![TopKey::Column { index, descending }];
-                    let top = Top::new(keys, Arc::new(rows.clone()), k).unwrap();
+                    let top = ColumnTop::new(keys, Arc::new(rows.clone()), k).unwrap();
                     let mut expected: Vec<usize> = rows.iter().collect();
                     expected.sort_by(|a, b| {
                         let order = sample.values[*a].total_cmp(&sample.values[*b]);
@@ -59,7 +59,7 @@ fn first_rows_by_several_keys_are_those_of_a_sort() {
             keys.push(TopKey::Row { descending: true });
         }
         let all = Arc::new(RowMask::all(30_000));
-        let top = Top::new(keys, all, 500).unwrap();
+        let top = ColumnTop::new(keys, all, 500).unwrap();
         let mut expected: Vec<u32> = (0..30_000).collect();
         expected.sort_by(|x, y| {
             let (x, y) = (*x as usize, *y as usize);
@@ -82,10 +82,10 @@ fn first_rows_of_an_ordered_column_take_one_group() {
         index: Arc::clone(&sample.index),
         descending: true,
     }];
-    let mut top = Top::new(keys, Arc::new(RowMask::all(300_000)), 3).unwrap();
+    let mut top = ColumnTop::new(keys, Arc::new(RowMask::all(300_000)), 3).unwrap();
     let mut pages = Pages::whole(&sample.file);
     assert_eq!(
-        top.go_on(&mut pages).unwrap(),
+        top.resume(&mut pages).unwrap(),
         Some(vec![299_998, 299_999, 299_996])
     );
 }
@@ -109,10 +109,13 @@ fn names_of_places_are_their_values() {
         .iter()
         .map(|at| values[*at as usize].clone())
         .collect();
-    let (found, rounds) = run(Names::new(Arc::clone(&sample.index), places), &sample.file);
+    let (found, rounds) = run(
+        OrdinalLookup::new(Arc::clone(&sample.index), places),
+        &sample.file,
+    );
     assert!(found == expected);
     assert_eq!(rounds, 1);
     let beyond = vec![values.len() as u32];
-    let mut names = Names::new(Arc::clone(&sample.index), beyond);
-    assert!(names.go_on(&mut sample.pages()).is_err());
+    let mut names = OrdinalLookup::new(Arc::clone(&sample.index), beyond);
+    assert!(names.resume(&mut sample.pages()).is_err());
 }

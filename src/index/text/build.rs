@@ -3,7 +3,7 @@
 use arrow::array::RecordBatch;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::list::{put_few, put_list};
+use super::list::{put_list, put_varints};
 use super::{TextIndex, TextSection};
 use crate::error::{Error, Result};
 use crate::index::build::Chunks;
@@ -26,7 +26,7 @@ pub struct TextDraft {
 
 /// A token's postings, buffered as varints and decoded once at the end.
 #[derive(Debug, Default)]
-struct Gathered {
+struct PostingsBuffer {
     bytes: Vec<u8>,
     n_rows: u32,
     /// The current row and its term frequency so far.
@@ -34,7 +34,7 @@ struct Gathered {
     count: u32,
 }
 
-impl Gathered {
+impl PostingsBuffer {
     fn add(&mut self, row: u32) {
         if self.count > 0 && self.row == row {
             self.count += 1;
@@ -77,11 +77,11 @@ pub fn build_text(
     mut cut: impl FnMut(&str, &mut dyn FnMut(&str)),
 ) -> Result<TextDraft> {
     let columns = Chunks::of(chunks, attr);
-    let too_many = || Error::internal("a text index has more than it can number");
+    let too_many = || Error::internal("too many rows or tokens for a text index");
     let n_rows = u32::try_from(columns.n_rows).map_err(|_| too_many())?;
     // Maps each token to its id and hash.
     let mut numbers: RowMap<Box<str>, (u32, u64)> = RowMap::default();
-    let mut gathered: Vec<Gathered> = Vec::new();
+    let mut gathered: Vec<PostingsBuffer> = Vec::new();
     let mut lengths: Vec<u32> = Vec::with_capacity(columns.n_rows);
     let mut sums: Vec<u64> = Vec::with_capacity(columns.n_rows);
     columns.each_row(|row, column, slots| {
@@ -93,7 +93,7 @@ pub fn build_text(
                 None => {
                     let next = (gathered.len() as u32, xxh3_64(token.as_bytes()));
                     numbers.insert(token.into(), next);
-                    gathered.push(Gathered::default());
+                    gathered.push(PostingsBuffer::default());
                     next
                 }
             };
@@ -124,7 +124,7 @@ pub fn build_text(
         }
         writer.push_list(token.as_bytes(), rows.len(), |out, is_inline| {
             match is_inline {
-                true => put_few(out, None, &rows, &counts),
+                true => put_varints(out, None, &rows, &counts),
                 false => put_list(out, &rows, &counts, length),
             }
             Ok(ListForm::Varints)

@@ -62,7 +62,7 @@ impl<'a> Cursor<'a> {
     }
 
     /// Seeks to `row`; returns a lower bound on the next posting's row.
-    pub(super) fn go_to(&mut self, row: u32) -> Option<u32> {
+    pub(super) fn seek(&mut self, row: u32) -> Option<u32> {
         let heads = self.list.heads();
         while heads.get(self.next)?.last < row {
             self.next += 1;
@@ -78,7 +78,7 @@ impl<'a> Cursor<'a> {
     pub(super) fn look_at(&mut self, window: &Range<u32>) {
         self.most = 0.0;
         if self
-            .go_to(window.start)
+            .seek(window.start)
             .is_none_or(|next| next >= window.end)
         {
             return;

@@ -42,7 +42,7 @@ impl Head {
 
 /// Appends rows greater than `after` as varints: the gap shifted left by one, with the low bit set if a count follows. A count
 /// of 1 is omitted.
-pub(super) fn put_few(out: &mut Vec<u8>, after: Option<u32>, rows: &[u32], counts: &[u32]) {
+pub(super) fn put_varints(out: &mut Vec<u8>, after: Option<u32>, rows: &[u32], counts: &[u32]) {
     let mut next = after.map_or(0, |after| u64::from(after) + 1);
     for (row, count) in rows.iter().zip(counts) {
         let step = u64::from(*row).saturating_sub(next);
@@ -74,7 +74,7 @@ pub(super) fn put_list(
         heads.extend(u16::try_from(least).unwrap_or(u16::MAX).to_le_bytes());
         match rows.len() == BLOCK_ROWS {
             true => put_packed(&mut body, after, rows, counts),
-            false => put_few(&mut body, after, rows, counts),
+            false => put_varints(&mut body, after, rows, counts),
         }
         after = Some(last);
     }
@@ -147,7 +147,7 @@ impl Block {
         entries.map(|(row, count)| (*row, *count))
     }
 
-    fn read_few(&mut self, bytes: &[u8], after: Option<u32>, len: usize) -> Result<()> {
+    fn read_varints(&mut self, bytes: &[u8], after: Option<u32>, len: usize) -> Result<()> {
         let mut reader = Reader::new(WHAT, bytes);
         let mut next = after.map_or(0, |after| u64::from(after) + 1);
         let places = self.rows.iter_mut().zip(&mut self.counts);
@@ -210,7 +210,7 @@ impl List {
         if count as usize >= BLOCK_ROWS {
             return Err(corrupt(WHAT, "few rows", count));
         }
-        block.read_few(&bytes, None, count as usize)?;
+        block.read_varints(&bytes, None, count as usize)?;
         block.len = count as usize;
         let last = block.rows().last().copied().unwrap_or(0);
         if last >= n_rows {
@@ -274,7 +274,7 @@ impl List {
         let after = self.after(at);
         let ascends = match left >= BLOCK_ROWS {
             true => block.read_packed(bytes, after)?,
-            false => block.read_few(bytes, after, left).map(|()| true)?,
+            false => block.read_varints(bytes, after, left).map(|()| true)?,
         };
         block.len = left.min(BLOCK_ROWS);
         // Ensures that no row exceeds `head.last`, even for corrupt input.

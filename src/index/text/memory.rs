@@ -52,7 +52,9 @@ impl TextInMemory {
             let (_, lengths) = part(self.index.lengths());
             Postings::open(&self.index, found, &lists, lengths)
         };
-        search().map_err(|error| Error::internal("a text index in memory").with_source(error))
+        search().map_err(|error| {
+            Error::internal("cannot read an in-memory text index").with_source(error)
+        })
     }
 
     /// Memory usage in bytes.

@@ -11,12 +11,12 @@ mod cursor;
 mod list;
 mod memory;
 mod postings;
-mod prove;
 mod score;
 mod search;
 mod sums;
 #[cfg(test)]
 mod tests;
+mod verify;
 
 use std::ops::Range;
 
@@ -25,8 +25,8 @@ use bytes::Bytes;
 pub use build::{TextDraft, build_text};
 pub use memory::TextInMemory;
 pub use postings::{Corpus, Postings};
-pub use prove::prove_text;
 pub use score::Scorer;
+pub use verify::verify_text;
 
 use super::cursor::{Reader, corrupt, put_varint};
 use super::dictionary::{self, Dictionary, KeyRange};
@@ -70,28 +70,28 @@ pub struct TextIndex {
 
 /// The location of a posting list; short ones are inline.
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Place {
+enum ListLocation {
     Here(Bytes),
     Stored(Range<u64>),
 }
 
 /// The posting list locations of a query's tokens.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Found {
+pub struct TermInfos {
     /// The document frequency and list location of each query token.
-    tokens: Vec<Option<(u32, Place)>>,
+    tokens: Vec<Option<(u32, ListLocation)>>,
     /// The same for every token that matches the prefix.
-    prefixed: Option<Vec<(u32, Place)>>,
+    prefixed: Option<Vec<(u32, ListLocation)>>,
 }
 
-impl Found {
+impl TermInfos {
     /// The file ranges of the lists to read, sorted and distinct.
     pub fn lists(&self) -> Vec<Range<u64>> {
         let prefixed = self.prefixed.iter().flatten();
         let all = self.tokens.iter().flatten().chain(prefixed);
         let stored = all.filter_map(|(_, place)| match place {
-            Place::Here(_) => None,
-            Place::Stored(range) => Some(range.clone()),
+            ListLocation::Here(_) => None,
+            ListLocation::Stored(range) => Some(range.clone()),
         });
         let mut ranges: Vec<Range<u64>> = stored.collect();
         ranges.sort_unstable_by_key(|range| range.start);
@@ -137,8 +137,8 @@ impl TextIndex {
         tokens: &[Box<str>],
         prefix: Option<&str>,
         blocks: &[(Range<u64>, Bytes)],
-    ) -> Result<Found> {
-        let mut found = Found::default();
+    ) -> Result<TermInfos> {
+        let mut found = TermInfos::default();
         for token in tokens {
             let key = token.as_bytes();
             let only = KeyRange {
@@ -167,7 +167,7 @@ impl TextIndex {
         block: usize,
         keys: &KeyRange,
         blocks: &[(Range<u64>, Bytes)],
-        mut each: impl FnMut((u32, Place)),
+        mut each: impl FnMut((u32, ListLocation)),
     ) -> Result<()> {
         let range = self.dictionary.range(block);
         let read = blocks.iter().find(|(of, _)| *of == range);
@@ -177,8 +177,8 @@ impl TextIndex {
                 return Err(corrupt("rows of a token", self.n_rows, entry.count));
             }
             let place = match entry.list {
-                dictionary::List::Inline(list) => Place::Here(Bytes::copy_from_slice(list)),
-                dictionary::List::Stored(ListForm::Varints, range) => Place::Stored(range),
+                dictionary::List::Inline(list) => ListLocation::Here(Bytes::copy_from_slice(list)),
+                dictionary::List::Stored(ListForm::Varints, range) => ListLocation::Stored(range),
                 dictionary::List::Stored(ListForm::Roaring, _) => {
                     return Err(corrupt("form of a list", "0", "1"));
                 }

@@ -5,7 +5,7 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::list::List;
-use super::{Found, Place, TextIndex};
+use super::{ListLocation, TermInfos, TextIndex};
 use crate::error::Result;
 use crate::filter::RowMask;
 use crate::index::cursor::corrupt;
@@ -89,10 +89,10 @@ impl Postings {
         }
     }
 
-    /// Opens the located lists. `lists` holds the ranges from [`Found::lists`] with their bytes. Errors: `Corrupted`.
+    /// Opens the located lists. `lists` holds the ranges from [`TermInfos::lists`] with their bytes. Errors: `Corrupted`.
     pub fn open(
         index: &TextIndex,
-        found: Found,
+        found: TermInfos,
         lists: &[(Range<u64>, Bytes)],
         lengths: Bytes,
     ) -> Result<Self> {
@@ -101,9 +101,9 @@ impl Postings {
             width: index.width,
             bytes: lengths,
         };
-        let open = |count: u32, place: Place| match place {
-            Place::Here(bytes) => List::few(bytes, count, n_rows, |row| lengths.get(row)),
-            Place::Stored(range) => {
+        let open = |count: u32, place: ListLocation| match place {
+            ListLocation::Here(bytes) => List::few(bytes, count, n_rows, |row| lengths.get(row)),
+            ListLocation::Stored(range) => {
                 let at = lists.partition_point(|(of, _)| of.start < range.start);
                 let read = lists.get(at).filter(|(of, _)| *of == range);
                 let (_, bytes) = read.ok_or_else(|| corrupt("list of a token", "bytes", "none"))?;

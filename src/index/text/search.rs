@@ -14,7 +14,7 @@ use super::score::Scorer;
 use super::sums::{Sums, WINDOW_ROWS, WINDOW_WORDS, each_bit};
 use crate::error::Result;
 use crate::filter::RowMask;
-use crate::index::sparse::Scored;
+use crate::index::sparse::ScoredRow;
 
 /// The score of a prefix match.
 const PREFIX_SCORE: f64 = 1.0;
@@ -22,32 +22,32 @@ const PREFIX_SCORE: f64 = 1.0;
 const RESERVED_MAX: usize = 1_024;
 
 /// A collector of scored rows.
-trait Keep {
+trait Collector {
     /// The score a row must exceed to be collected.
     fn worst(&self) -> f64;
     fn keep(&mut self, row: u32, score: f64);
 }
 
 /// Collects every match.
-impl Keep for Vec<Scored> {
+impl Collector for Vec<ScoredRow> {
     fn worst(&self) -> f64 {
         0.0
     }
 
     fn keep(&mut self, row: u32, score: f64) {
-        self.push(Scored { row, score });
+        self.push(ScoredRow { row, score });
     }
 }
 
 /// Collects the top `k`.
-struct Best {
+struct TopCollector {
     k: usize,
     floor: f64,
     /// The top-k heap, worst on top. Scores are positive, so their bits sort correctly.
     kept: BinaryHeap<(Reverse<u64>, u32)>,
 }
 
-impl Keep for Best {
+impl Collector for TopCollector {
     fn worst(&self) -> f64 {
         let last = self.kept.peek().filter(|_| self.kept.len() >= self.k);
         let last = last.map_or(0.0, |(Reverse(bits), _)| f64::from_bits(*bits));
@@ -74,18 +74,18 @@ impl Postings {
         rows: &RowMask,
         k: usize,
         floor: f64,
-    ) -> Result<Vec<Scored>> {
+    ) -> Result<Vec<ScoredRow>> {
         if k == 0 {
             return Ok(Vec::new());
         }
-        let mut best = Best {
+        let mut best = TopCollector {
             k,
             floor: floor.next_down().max(0.0),
             kept: BinaryHeap::with_capacity(k.min(RESERVED_MAX)),
         };
         self.search(scorer, rows, &mut best)?;
         let sorted = best.kept.into_sorted_vec().into_iter();
-        let scored = |(Reverse(bits), row)| Scored {
+        let scored = |(Reverse(bits), row)| ScoredRow {
             row,
             score: f64::from_bits(bits),
         };
@@ -93,13 +93,13 @@ impl Postings {
     }
 
     /// Scores all of `rows` that match any token, in row order. Errors: `Corrupted`.
-    pub fn all(&self, scorer: &Scorer, rows: &RowMask) -> Result<Vec<Scored>> {
+    pub fn all(&self, scorer: &Scorer, rows: &RowMask) -> Result<Vec<ScoredRow>> {
         let mut all = Vec::new();
         self.search(scorer, rows, &mut all)?;
         Ok(all)
     }
 
-    fn search(&self, scorer: &Scorer, rows: &RowMask, kept: &mut impl Keep) -> Result<()> {
+    fn search(&self, scorer: &Scorer, rows: &RowMask, kept: &mut impl Collector) -> Result<()> {
         let mut cursors = Vec::with_capacity(self.lists.len());
         for (token, list) in self.lists.iter().enumerate() {
             if let Some(list) = list {
@@ -138,7 +138,7 @@ struct Search<'a> {
 
 impl Search<'_> {
     /// Searches the rows below `end`.
-    fn run(mut self, end: u32, kept: &mut impl Keep) -> Result<()> {
+    fn run(mut self, end: u32, kept: &mut impl Collector) -> Result<()> {
         let mut next = Some(0);
         while let Some(start) = next.filter(|start| *start < end) {
             // Align to the words of the prefix bitmap.
@@ -146,7 +146,7 @@ impl Search<'_> {
             let window = start..start.saturating_add(WINDOW_ROWS).min(end);
             self.look(&window, kept)?;
             let cursors = self.cursors.iter_mut();
-            let found = cursors.filter_map(|cursor| cursor.go_to(window.end)).min();
+            let found = cursors.filter_map(|cursor| cursor.seek(window.end)).min();
             next = match self.prefixed {
                 Some(_) => Some(window.end),
                 None => found,
@@ -156,7 +156,7 @@ impl Search<'_> {
     }
 
     /// Collects the competitive rows of a window.
-    fn look(&mut self, window: &Range<u32>, kept: &mut impl Keep) -> Result<()> {
+    fn look(&mut self, window: &Range<u32>, kept: &mut impl Collector) -> Result<()> {
         let worst = kept.worst();
         let mut most = self.prefixed.as_ref().map_or(0.0, |_| PREFIX_SCORE);
         for cursor in &mut self.cursors {

@@ -9,7 +9,7 @@ use proptest::prelude::*;
 use super::list::{BLOCK_ROWS, Block, List, put_list};
 use super::*;
 use crate::filter::RowMask;
-use crate::index::Scored;
+use crate::index::ScoredRow;
 use crate::rows::layout;
 use crate::types::{AttrId, AttributeType, Factor, FullText, NamespaceSchema, ScalarType};
 
@@ -49,7 +49,7 @@ fn made(texts: &[Option<String>]) -> (TextIndex, Bytes) {
     let index = TextIndex::decode(texts.len() as u32, place, &draft.index.encode());
     let index = index.expect("decodes");
     assert_eq!(index, draft.index);
-    prove_text(&index, &draft.sums, &file).expect("proved");
+    verify_text(&index, &draft.sums, &file).expect("proved");
     (index, file)
 }
 
@@ -139,7 +139,7 @@ fn naive(
     scored
 }
 
-fn assert_alike(found: &[Scored], expected: &[(u32, f64)], what: &str) {
+fn assert_alike(found: &[ScoredRow], expected: &[(u32, f64)], what: &str) {
     assert_eq!(found.len(), expected.len(), "{what}");
     for (found, (row, score)) in found.iter().zip(expected) {
         let is_near = (found.score - score).abs() <= 1e-9 * score;
@@ -294,14 +294,14 @@ fn index_of_other_texts_is_not_proved() {
     let (index, file) = made(&texts("b b c"));
     for (other, is_alike) in [("c b b", true), ("b c c", false), ("b b", false)] {
         let draft = build_text(&[rows(&texts(other))], ATTR, 0, cut).expect("built");
-        let proved = prove_text(&index, &draft.sums, &file);
+        let proved = verify_text(&index, &draft.sums, &file);
         assert_eq!(proved.is_ok(), is_alike, "{other}");
     }
     // Corrupt only the lengths.
     let mut damaged = file.to_vec();
     damaged[index.lengths().start as usize] += 1;
     let draft = build_text(&[rows(&texts("b b c"))], ATTR, 0, cut).expect("built");
-    assert!(prove_text(&index, &draft.sums, &damaged.into()).is_err());
+    assert!(verify_text(&index, &draft.sums, &damaged.into()).is_err());
 }
 
 #[test]

@@ -14,7 +14,7 @@ pub use schema::{bind_schema, lists_to_cast};
 
 use crate::error::{Error, Result};
 use crate::filter::{self, BoundFilter};
-use crate::rows::{Cast, Given, raw};
+use crate::rows::{Cast, PatchedAttribute, raw};
 use crate::types::condition::Condition;
 use crate::types::document::{Document, RawValue, WriteBatch};
 use crate::types::{AttrId, DocId, IdKind, NamespaceSchema, RowSet};
@@ -58,7 +58,7 @@ pub struct BoundPatches {
     /// A row per patch, in the schema's layout except for the id type. Attributes that a patch omits are also null.
     pub rows: RecordBatch,
     /// The attributes that each patch sets.
-    pub given: Vec<Given>,
+    pub given: Vec<PatchedAttribute>,
 }
 
 /// Binds a write to the schema of its namespace. On error, no part of the write may be applied.
@@ -101,8 +101,8 @@ pub fn bind(current: &NamespaceSchema, write: &WriteBatch) -> Result<BoundWrite>
         (Some(patch), Some(document)) => {
             let filter = filter::bind(&patch.filter, &grown)?;
             let documents = std::slice::from_ref(document);
-            let nobody = vec![DocId::Uint(0)];
-            let patch = bind_patches(&grown, PATCH_BY_FILTER, documents, nobody)?;
+            let placeholder = vec![DocId::Uint(0)];
+            let patch = bind_patches(&grown, PATCH_BY_FILTER, documents, placeholder)?;
             Some((filter, patch))
         }
         _ => None,

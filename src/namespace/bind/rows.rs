@@ -7,7 +7,7 @@ use arrow::array::RecordBatch;
 use super::UPSERT;
 use super::infer::{at, mismatch, place};
 use crate::error::{Error, Result};
-use crate::rows::Given;
+use crate::rows::PatchedAttribute;
 use crate::rows::build::{ColumnBuilder, ColumnKind, RowsBuilder, push_bytes};
 use crate::rows::layout;
 use crate::rows::raw::{self, Mismatch};
@@ -16,7 +16,7 @@ use crate::types::{AttrId, AttributeType, DocId, NamespaceSchema, RowMap, Value,
 
 /// The target column of an attribute: its position and the values it accepts.
 #[derive(Debug, Clone, Copy)]
-struct Slot {
+struct ColumnTarget {
     attr: AttrId,
     position: usize,
     kind: AttributeType,
@@ -58,11 +58,13 @@ pub(super) fn build_patches(
     what: &str,
     patches: &[Document],
     ids: Vec<DocId>,
-) -> Result<(Vec<DocId>, RecordBatch, Vec<Given>)> {
+) -> Result<(Vec<DocId>, RecordBatch, Vec<PatchedAttribute>)> {
     let mut given = BTreeMap::new();
     let (ids, rows) = build_rows(schema, what, patches, ids, Some(&mut given))?;
     let given = given.into_iter();
-    let given = given.map(|(attr, rows)| Given { attr, rows }).collect();
+    let given = given
+        .map(|(attr, rows)| PatchedAttribute { attr, rows })
+        .collect();
     Ok((ids, rows, given))
 }
 
@@ -74,63 +76,64 @@ fn build_rows(
     ids: Vec<DocId>,
     mut given: Option<&mut BTreeMap<AttrId, Vec<u32>>>,
 ) -> Result<(Vec<DocId>, RecordBatch)> {
-    let slots: RowMap<&str, Slot> = layout::attributes_in_order(schema)
+    let targets: RowMap<&str, ColumnTarget> = layout::attributes_in_order(schema)
         .into_iter()
         .enumerate()
         .map(|(position, (name, attribute))| {
-            let slot = Slot {
+            let target = ColumnTarget {
                 attr: attribute.id,
                 position,
                 kind: attribute.kind,
                 filterable: attribute.filterable,
             };
-            (name, slot)
+            (name, target)
         })
         .collect();
     let vectors: Vec<(&str, usize)> = schema
         .vectors()
         .into_iter()
         .filter(|_| given.is_none())
-        .filter_map(|(name, _)| Some((name, slots.get(name)?.position)))
+        .filter_map(|(name, _)| Some((name, targets.get(name)?.position)))
         .collect();
     let mut rows = RowsBuilder::new(schema, documents.len());
     let mut scratch = Vec::new();
     for (row, (document, id)) in documents.iter().zip(ids).enumerate() {
         let mut bytes = id_bytes(&id);
         for (name, value) in &document.attributes {
-            let Some(slot) = slots.get(name.as_ref()) else {
+            let Some(target) = targets.get(name.as_ref()) else {
                 // Only nulls name attributes that inference did not add.
                 continue;
             };
             let column = rows
-                .column(slot.position)
-                .ok_or_else(|| Error::internal("a column for every attribute"))?;
+                .column(target.position)
+                .ok_or_else(|| Error::internal("an attribute has no column"))?;
             if column.len() > row {
                 let error = Error::invalid(format!("attribute `{name}` occurs twice"));
                 return Err(at(what, row, document, &error));
             }
             if let Some(given) = &mut given {
-                given.entry(slot.attr).or_default().push(row as u32);
+                given.entry(target.attr).or_default().push(row as u32);
             }
-            bytes += push(column, *slot, value, &mut scratch).map_err(|refusal| match refusal {
-                Refusal::Mismatch(found) => mismatch(what, row, document, name, &found),
-                Refusal::Other(error) => {
-                    let text = format!("attribute `{name}`: {}", error.message());
-                    at(
-                        what,
-                        row,
-                        document,
-                        &Error::new(error.kind(), error.code(), text),
-                    )
-                }
-            })?;
+            bytes +=
+                push(column, *target, value, &mut scratch).map_err(|refusal| match refusal {
+                    Refusal::Mismatch(found) => mismatch(what, row, document, name, &found),
+                    Refusal::Other(error) => {
+                        let text = format!("attribute `{name}`: {}", error.message());
+                        at(
+                            what,
+                            row,
+                            document,
+                            &Error::new(error.kind(), error.code(), text),
+                        )
+                    }
+                })?;
         }
         for (name, position) in &vectors {
             let missing = rows
                 .column(*position)
                 .is_none_or(|column| column.len() == row);
             if missing {
-                let found = no_vector(slots[name].kind);
+                let found = no_vector(targets[name].kind);
                 return Err(mismatch(what, row, document, name, &found));
             }
         }
@@ -150,30 +153,30 @@ fn build_rows(
 /// Adds one cell; returns its logical bytes.
 fn push(
     column: &mut ColumnBuilder,
-    slot: Slot,
+    target: ColumnTarget,
     value: &RawValue,
     scratch: &mut Vec<f32>,
 ) -> Result<usize, Refusal> {
     if *value == RawValue::Null {
-        if slot.kind.is_vector() {
-            return Err(no_vector(slot.kind).into());
+        if target.kind.is_vector() {
+            return Err(no_vector(target.kind).into());
         }
         column.push_null();
         return Ok(0);
     }
     let mut bytes = 0;
-    column.push_with::<Refusal>(|kind| match (kind, slot.kind) {
+    column.push_with::<Refusal>(|kind| match (kind, target.kind) {
         (ColumnKind::Scalar(builder), AttributeType::Scalar(scalar)) => {
             let value = raw::scalar(scalar, value)?;
             bytes = scalar_bytes(&value);
-            check_size(bytes, bytes, slot.filterable)?;
+            check_size(bytes, bytes, target.filterable)?;
             Ok(builder.push(&value)?)
         }
         (ColumnKind::List(builder), AttributeType::Array(element)) => {
             let push = |item: Value| -> Result<(), Refusal> {
                 let item_bytes = scalar_bytes(&item);
                 bytes += item_bytes;
-                check_size(item_bytes, bytes, slot.filterable)?;
+                check_size(item_bytes, bytes, target.filterable)?;
                 Ok(builder.push_element(&item)?)
             };
             raw::elements(element, value, push, Refusal::from)?;
@@ -182,30 +185,30 @@ fn push(
         (ColumnKind::List(builder), AttributeType::ArrayUnknown) => match raw::list_len(value) {
             Some(0) => Ok(builder.close()?),
             // A list with elements would have given the attribute its type.
-            _ => Err(Mismatch::new(slot.kind.to_string(), raw::show(value)).into()),
+            _ => Err(Mismatch::new(target.kind.to_string(), raw::show(value)).into()),
         },
         (ColumnKind::Bytes(builder), AttributeType::Bytes) => {
             let value = raw::bytes(value)?;
             bytes = value.len();
-            check_size(bytes, bytes, slot.filterable)?;
+            check_size(bytes, bytes, target.filterable)?;
             Ok(push_bytes(builder, &value)?)
         }
         (ColumnKind::Sparse(builder), AttributeType::Sparse) => {
             let entries = raw::sparse(value)?;
             bytes = entries.iter().map(|(name, _)| name.len() + 2).sum();
-            check_size(bytes, bytes, slot.filterable)?;
+            check_size(bytes, bytes, target.filterable)?;
             Ok(builder.push(&entries)?)
         }
         (ColumnKind::Vector(builder), AttributeType::Vector { dims, element }) => {
             raw::vector_of(element, value, scratch)?;
             if scratch.len() != dims as usize {
                 let found = format!("a vector of {} dimensions", scratch.len());
-                return Err(Mismatch::new(slot.kind.to_string(), found).into());
+                return Err(Mismatch::new(target.kind.to_string(), found).into());
             }
             bytes = scratch.len() * element.bytes();
             Ok(builder.push(scratch)?)
         }
-        _ => Err(Error::internal("a column of its attribute's type").into()),
+        _ => Err(Error::internal("a column does not match its attribute's type").into()),
     })?;
     Ok(bytes)
 }
@@ -218,7 +221,7 @@ fn check_size(element: usize, total: usize, filterable: bool) -> Result<(), Erro
     if filterable && element > limits::FILTERABLE_VALUE_BYTES_MAX {
         return Err(Error::invalid(format!(
             "a filterable value has at most {} bytes, found {element}: declare it in `schema` with \"filterable\": false, \
-             and with \"full_text_search\": true where words of a text are to be found",
+             and with \"full_text_search\": true to search it as text",
             limits::FILTERABLE_VALUE_BYTES_MAX
         )));
     }

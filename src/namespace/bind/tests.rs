@@ -262,7 +262,7 @@ fn write_that_does_not_fit_is_refused_by_name() {
         (
             r#"[{"id":1,"vector":"AAAA"}]"#.into(),
             &[],
-            "3 bytes, no multiple of 4",
+            "3 bytes, not a multiple of 4",
         ),
         (r#"[{"id":1,"vector":"?"}]"#.into(), &[], "base64"),
         (

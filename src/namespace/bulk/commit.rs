@@ -9,13 +9,13 @@ use super::run::Run;
 use crate::error::{Error, Result};
 use crate::format::segment::SegmentDraft;
 use crate::lsm::entry::ClaimKind;
-use crate::lsm::state::Life;
-use crate::lsm::{Applied, DeletionUpdate, Entry, State};
-use crate::namespace::claims::Claimed;
-use crate::namespace::deaths::Changed;
+use crate::lsm::state::Lifecycle;
+use crate::lsm::{ApplyOutcome, DeletionUpdate, Entry, State};
+use crate::namespace::claims::ClaimOutcome;
+use crate::namespace::deletes::SegmentDeletes;
 use crate::namespace::handle::{Log, Namespace, View};
 use crate::namespace::read::of_segment;
-use crate::namespace::write::Tried;
+use crate::namespace::write::AppendAttempt;
 use crate::runtime::FailPoint;
 use crate::telemetry::Span;
 use crate::types::document::WriteOutcome;
@@ -40,7 +40,7 @@ impl Namespace {
         let (_, _turn) = self.flush_and_hold().await?;
         let accepts = |state: &State| state.schema == run.schema && is_writable(state);
         let is_unfit = |log: &Log| log.tail.is_touched() || !accepts(&log.state);
-        let Claimed::Ours(claim, view) = self.claim(ClaimKind::Flush, is_unfit).await? else {
+        let ClaimOutcome::Ours(claim, view) = self.claim(ClaimKind::Flush, is_unfit).await? else {
             return Err(self.overtaken());
         };
         // Checked again: to abort a dead claim, `claim` may have caught up with other writers.
@@ -98,7 +98,8 @@ impl Namespace {
         if slot.insert(log).state.seq != claim {
             return Err(self.overtaken());
         }
-        let Tried::Committed(_, Applied::Effective) = self.append_plain(&mut slot, entry).await?
+        let AppendAttempt::Committed(_, ApplyOutcome::Effective) =
+            self.append_plain(&mut slot, entry).await?
         else {
             return Err(self.overtaken());
         };
@@ -131,7 +132,7 @@ impl Namespace {
             let mut rows = self.read_deletions(segment).await?;
             rows.extend(replaced);
             if rows.len() > segment.deletions.rows {
-                let changed = Changed {
+                let changed = SegmentDeletes {
                     segment: segment.id,
                     base: segment.deletions.generation,
                     rows,
@@ -154,5 +155,5 @@ impl Namespace {
 }
 
 fn is_writable(state: &State) -> bool {
-    state.life == Life::Live && !state.settings().read_only
+    state.life == Lifecycle::Live && !state.settings().read_only
 }

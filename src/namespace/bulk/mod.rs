@@ -37,7 +37,7 @@ const RUN_AGE_MS: u64 = 20_000;
 /// Consecutive runs that may fall back to the log, due to concurrent writers, before the rest of the load is logged.
 const FALLBACKS_MAX: u32 = 2;
 /// Time for which a logged write is retried, milliseconds: flushes make room within seconds.
-const PATIENCE_MS: u64 = 120_000;
+const RETRY_TIMEOUT_MS: u64 = 120_000;
 const RETRY_MS: u64 = 200;
 const RETRY_MS_MAX: u64 = 2_000;
 
@@ -194,7 +194,7 @@ impl BulkLoad {
             None => {
                 let Ok(memory) = shared
                     .bulk
-                    .reserve_most(MEMORY_TIMES * self.run_bytes())
+                    .reserve_clamped(MEMORY_TIMES * self.run_bytes())
                     .await
                 else {
                     self.is_slow = true;
@@ -246,7 +246,7 @@ impl BulkLoad {
         let outcome = writing.await;
         self.writing = None;
         let outcome = outcome.map_err(|_| {
-            Error::outcome_unknown("the task of a bulk load ended before it answered")
+            Error::outcome_unknown("the task of a bulk load ended without a result")
         })?;
         self.commits.extend(outcome.commits);
         self.fallbacks = if outcome.is_logged {
@@ -262,7 +262,7 @@ impl BulkLoad {
 fn is_plain(batch: &WriteBatch) -> bool {
     let has_more = batch.is_patching()
         || batch.is_deleting()
-        || batch.asks_documents()
+        || batch.reads_documents()
         || batch.return_affected_ids;
     !batch.upserts.is_empty() && !has_more
 }
@@ -319,7 +319,7 @@ async fn log(
     key: Option<IdempotencyKey>,
 ) -> Result<WriteOutcome> {
     let clock = &engine.shared.clock;
-    let until_ms = clock.monotonic_ms() + PATIENCE_MS;
+    let until_ms = clock.monotonic_ms() + RETRY_TIMEOUT_MS;
     loop {
         let error = match engine.write(name, batch.clone(), key).await {
             Ok(outcome) => return Ok(outcome),

@@ -2,16 +2,16 @@
 
 use std::sync::Arc;
 
-use super::{Namespace, Wanted};
+use super::{MergeScope, Namespace};
 use crate::error::{Error, Result};
 use crate::lsm::entry::ClaimKind;
-use crate::lsm::{Applied, Entry, Job, State, pick};
+use crate::lsm::{ApplyOutcome, Entry, Job, State, pick};
 use crate::namespace::handle::View;
-use crate::namespace::write::Tried;
+use crate::namespace::write::AppendAttempt;
 use crate::types::{WalSeq, limits};
 
 /// The outcome of trying to claim a merge.
-pub(super) enum Claimed {
+pub(super) enum MergeClaim {
     /// The claim was acquired: its seq, the resulting view, and the job.
     Ours(WalSeq, Arc<View>, Job),
     /// There is nothing to merge, or nothing that can be read.
@@ -22,14 +22,14 @@ pub(super) enum Claimed {
 
 impl Namespace {
     /// Claims the highest-priority merge of the newest state. Aborts expired claims and skips the inputs of the others.
-    pub(super) async fn claim_merge(self: &Arc<Self>, wanted: Wanted) -> Result<Claimed> {
+    pub(super) async fn claim_merge(self: &Arc<Self>, wanted: MergeScope) -> Result<MergeClaim> {
         let skipped = self.unreadable();
         let pick = |state: &State| {
             let policy = self.merge_policy(state);
             match wanted {
-                Wanted::Due => pick::pick(state, &policy, &skipped),
-                Wanted::Small => pick::pick_small(state, &policy, &skipped),
-                Wanted::All => pick::pick_all(state, &policy, &skipped),
+                MergeScope::Due => pick::pick(state, &policy, &skipped),
+                MergeScope::Small => pick::pick_small(state, &policy, &skipped),
+                MergeScope::All => pick::pick_all(state, &policy, &skipped),
             }
         };
         let mut slot = self.log.lock().await;
@@ -40,7 +40,7 @@ impl Namespace {
             let dead = self.dead_merges(&log.state);
             slot.replace(log);
             if let Some(claim) = dead.first().copied() {
-                self.note_taken_back(ClaimKind::Compact, &state);
+                self.note_revoked(ClaimKind::Compact, &state);
                 self.append_plain(&mut slot, Entry::Abort { claim }).await?;
                 continue;
             }
@@ -52,8 +52,8 @@ impl Namespace {
                     continue;
                 }
                 return Ok(match state.merging.is_empty() {
-                    true => Claimed::Nothing,
-                    false => Claimed::Busy,
+                    true => MergeClaim::Nothing,
+                    false => MergeClaim::Busy,
                 });
             };
             let entry = Entry::Claim {
@@ -61,14 +61,14 @@ impl Namespace {
                 inputs: job.inputs.clone(),
             };
             match self.append_plain(&mut slot, entry).await? {
-                Tried::Committed(seq, Applied::Effective) => {
-                    return Ok(Claimed::Ours(seq, self.view(), job));
+                AppendAttempt::Committed(seq, ApplyOutcome::Effective) => {
+                    return Ok(MergeClaim::Ours(seq, self.view(), job));
                 }
-                Tried::Committed(..) | Tried::Again => {}
+                AppendAttempt::Committed(..) | AppendAttempt::Again => {}
             }
         }
         Err(Error::unavailable(format!(
-            "namespace `{}` has faster writers elsewhere",
+            "lost the commit race on namespace `{}` to other servers",
             self.name
         )))
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use roaring::RoaringBitmap;
 
 use super::merge::{Input, Output};
-use super::{Namespace, in_vain};
+use super::{Namespace, discarded};
 use crate::error::Result;
 use crate::lsm::{Deletions, Entry, MergeInput, Segment, State};
 use crate::namespace::read::of_segment;
@@ -29,14 +29,14 @@ impl Namespace {
             .into_iter()
             .map(|input| (input.segment.deletions.generation, input.gone))
             .collect();
-        let (mut moved, mut attempt, mut last) = (false, 0, "it was not tried");
+        let (mut moved, mut attempt, mut last) = (false, 0, "no commit was attempted");
         let taken = self.view().state.merging.get(&claim).cloned();
-        let taken = taken.ok_or_else(|| in_vain(self, "its claim was taken back"))?;
+        let taken = taken.ok_or_else(|| discarded(self, "its claim was revoked"))?;
         for _ in 0..TRIES_MAX {
             let state = Arc::clone(&self.view().state);
             for (id, known) in taken.iter().zip(&mut known) {
                 let live = state.segment(*id);
-                let live = live.ok_or_else(|| in_vain(self, "an input is gone"))?;
+                let live = live.ok_or_else(|| discarded(self, "an input is gone"))?;
                 if live.deletions.generation != known.0 {
                     let gone = self.read_deletions(live).await;
                     let gone = gone.map_err(|error| of_segment(error, live))?;
@@ -73,10 +73,10 @@ impl Namespace {
                 Err(reason) => last = reason,
             }
             if !self.view().state.claims.contains_key(&claim) {
-                return Err(in_vain(self, "its claim was taken back"));
+                return Err(discarded(self, "its claim was revoked"));
             }
         }
-        Err(in_vain(self, last))
+        Err(discarded(self, last))
     }
 
     async fn deletions_of_output(

@@ -9,7 +9,7 @@ use arrow::array::{ArrayRef, RecordBatch};
 use futures::stream::TryStreamExt;
 use roaring::RoaringBitmap;
 
-use super::{Namespace, in_vain};
+use super::{Namespace, discarded};
 use crate::error::{Error, Result};
 use crate::format::segment::{self as codec, MergePart, MergeSource, SealedSegment};
 use crate::lsm::{Job, Segment, State};
@@ -47,7 +47,7 @@ impl Namespace {
         let mut inputs = Vec::with_capacity(job.inputs.len());
         for id in &job.inputs {
             let segment = view.state.segment(*id);
-            let segment = segment.ok_or_else(|| in_vain(self, "an input is gone"))?;
+            let segment = segment.ok_or_else(|| discarded(self, "an input is gone"))?;
             inputs.push(self.input(segment).await?);
         }
         let mut outputs: Vec<Output> = Vec::new();
@@ -57,7 +57,7 @@ impl Namespace {
         let planned = self.plan(&inputs).await?;
         let read_a_part = read / (planned.len() as u64).max(1);
         for part in planned {
-            self.goes_on(claim)?;
+            self.ensure_active(claim)?;
             let sealed = self.merge_part(&inputs, &part, view).await?;
             let n = outputs.len() as u32;
             let segment = self.upload(claim, n, sealed, FailPoint::K2).await?;
@@ -92,7 +92,7 @@ impl Namespace {
             biased;
             () = sleep_ms(wait_ms), if wait_ms > 0 => Ok(()),
             () = self.shared.shutdown.triggered(), if wait_ms > 0 => {
-                Err(in_vain(self, "the server is shutting down"))
+                Err(discarded(self, "the server is shutting down"))
             }
             else => Ok(()),
         }
@@ -108,14 +108,14 @@ impl Namespace {
     }
 
     /// Fails on shutdown or a revoked claim, since a merge may take minutes.
-    fn goes_on(&self, claim: WalSeq) -> Result<()> {
+    fn ensure_active(&self, claim: WalSeq) -> Result<()> {
         if self.shared.shutdown.is_triggered() {
-            return Err(in_vain(self, "the server is shutting down"));
+            return Err(discarded(self, "the server is shutting down"));
         }
         let state: &State = &self.view().state;
         match state.claims.contains_key(&claim) {
             true => Ok(()),
-            false => Err(in_vain(self, "its claim was taken back")),
+            false => Err(discarded(self, "its claim was revoked")),
         }
     }
 
@@ -174,7 +174,7 @@ impl Namespace {
         }
         let rows = part.rows();
         let shared = self.clusters_to_share(view, rows).await;
-        let seal = move || codec::seal_beside(&batches, &schema, &shared);
+        let seal = move || codec::seal_with_clusters(&batches, &schema, &shared);
         let sealed = self.shared.compute.run_background(seal).await??;
         match sealed.rows == rows {
             true => Ok(sealed),
@@ -198,7 +198,7 @@ fn wait_ms(moved: u64, rate: u64, elapsed_ms: u64) -> u64 {
 }
 
 /// Merge reads bypass the cache, since queries will read the outputs.
-fn passing_by() -> Purpose {
+fn uncached_scan() -> Purpose {
     Purpose::Scan(ScanShare::new(0))
 }
 
@@ -211,7 +211,7 @@ async fn batches_of(
     attrs: &[AttrId],
     taken: Arc<[u32]>,
 ) -> Result<Vec<RecordBatch>> {
-    let purpose = passing_by();
+    let purpose = uncached_scan();
     let read = reader.columns(attrs, true, Some(taken), &purpose, |found| Ok(found.batch));
     read.await?.try_collect().await
 }

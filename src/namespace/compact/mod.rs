@@ -19,38 +19,38 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use futures::FutureExt;
 use parking_lot::Mutex;
 
-use self::claim::Claimed;
+use self::claim::MergeClaim;
+use super::backoff::BackgroundJob;
 use super::claims::Claims;
 use super::handle::{Namespace, View};
 use super::read::{is_missing, segment_in};
-use super::rest::Chore;
 use crate::error::{Error, ErrorKind, Result};
 use crate::lsm::entry::ClaimKind;
 use crate::lsm::pick::{self, Reason};
-use crate::lsm::state::Life;
+use crate::lsm::state::Lifecycle;
 use crate::lsm::{Policy, SegmentId, State};
 use crate::telemetry::Span;
 
 /// Minimum poll interval while another node has claimed the segments, in milliseconds.
-const LOOK_AGAIN_MS: u64 = 1_000;
+const POLL_MS: u64 = 1_000;
 /// Time for which an unreadable segment is excluded from merges, in milliseconds.
 const DAMAGED_MS: u64 = 10 * 60 * 1_000;
 /// Time for which a merge counts as recent, in milliseconds.
-const A_MOMENT_MS: u64 = 60 * 1_000;
+const RECENT_MS: u64 = 60 * 1_000;
 /// Maximum merges per manual compaction. Each more than halves the segments.
-const ASKED_MERGES_MAX: usize = 1_000;
+const MANUAL_MERGES_MAX: usize = 1_000;
 
 /// This node's compaction state for a namespace.
 #[derive(Debug, Default)]
 pub(crate) struct Compactor {
-    chore: Chore,
+    job: BackgroundJob,
     pub(super) claims: Mutex<Claims>,
     /// Unreadable segments, and the time until which merges exclude them.
     damaged: Mutex<BTreeMap<SegmentId, u64>>,
     /// The last reported merge debt, in bytes.
     debt: AtomicU64,
     /// Automatic merges since the last manual compaction.
-    unasked: Mutex<Option<Earlier>>,
+    unasked: Mutex<Option<RecentMerges>>,
     /// Number of [`MergePause`] guards.
     pauses: AtomicU64,
 }
@@ -68,7 +68,7 @@ impl Drop for MergePause {
 
 /// Automatic merges that preceded a manual compaction and left it nothing to do.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Earlier {
+pub struct RecentMerges {
     /// Deleted rows removed.
     pub removed_rows: u64,
     /// Milliseconds since the last of them finished.
@@ -77,7 +77,7 @@ pub struct Earlier {
 
 /// The set of merges to run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Wanted {
+pub(super) enum MergeScope {
     /// Merges that are due under the policy.
     Due,
     /// Merges of all segments below whole size, because they are read often.
@@ -88,7 +88,7 @@ pub(super) enum Wanted {
 
 /// The outcome of a merge attempt.
 #[derive(Debug)]
-enum Merged {
+enum MergeOutcome {
     /// A merge was committed.
     Done { reason: Reason, removed: u64 },
     /// No available segments need merging.
@@ -99,7 +99,7 @@ enum Merged {
 
 /// The result of a manual compaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Compacted {
+pub struct CompactionReport {
     /// The reason for the first merge, or `None` if none ran.
     pub reason: Option<&'static str>,
     /// Deleted rows removed.
@@ -111,7 +111,7 @@ pub struct Compacted {
     /// Duration in milliseconds.
     pub duration_ms: u64,
     /// This node's recent automatic merges, if nothing was left to merge.
-    pub earlier: Option<Earlier>,
+    pub earlier: Option<RecentMerges>,
 }
 
 impl Compactor {
@@ -124,17 +124,17 @@ impl Compactor {
     fn note_unasked(&self, removed: u64, now_ms: u64) {
         let mut unasked = self.unasked.lock();
         let before = unasked.as_ref().map_or(0, |earlier| earlier.removed_rows);
-        *unasked = Some(Earlier {
+        *unasked = Some(RecentMerges {
             removed_rows: before.saturating_add(removed),
             ago_ms: now_ms,
         });
     }
 
     /// Clears the recorded automatic merges, and returns them if the last was recent.
-    fn take_unasked(&self, now_ms: u64) -> Option<Earlier> {
+    fn take_unasked(&self, now_ms: u64) -> Option<RecentMerges> {
         let mut earlier = self.unasked.lock().take()?;
         earlier.ago_ms = now_ms.saturating_sub(earlier.ago_ms);
-        (earlier.ago_ms <= A_MOMENT_MS).then_some(earlier)
+        (earlier.ago_ms <= RECENT_MS).then_some(earlier)
     }
 }
 
@@ -145,38 +145,38 @@ impl Namespace {
     }
 
     /// The merge that this node should start automatically.
-    pub(super) fn due_merge(&self, view: &View) -> Option<Wanted> {
+    pub(super) fn due_merge(&self, view: &View) -> Option<MergeScope> {
         let due = view.due_merge(&self.shared.options.compaction);
         due.filter(|_| self.compactor.pauses.load(Ordering::Acquire) == 0)
     }
 
     /// Starts background compaction if a merge is due and none is running.
     pub(super) fn consider_compaction(self: &Arc<Self>, view: &View) {
-        if view.state.life != Life::Live || self.shared.shutdown.is_triggered() {
+        if view.state.life != Lifecycle::Live || self.shared.shutdown.is_triggered() {
             return;
         }
         if self.due_merge(view).is_some() {
-            self.take_up(
-                |this| &this.compactor.chore,
-                |this| this.merge_in_turn().boxed(),
-            );
+            self.spawn_job(|this| &this.compactor.job, |this| this.merge_step().boxed());
         }
     }
 
     /// Like `consider_compaction`, but delayed for readers, so that the flushing node merges first unless it crashed.
     pub(super) fn consider_compaction_later(self: &Arc<Self>, view: &View) {
-        if self.compactor.chore.is_running() {
+        if self.compactor.job.is_running() {
             return;
         }
         match self.due_merge(view) {
             None => return,
             // Only the reading node knows that this merge is due.
-            Some(Wanted::Small) => {}
-            Some(Wanted::Due | Wanted::All) => {
+            Some(MergeScope::Small) => {}
+            Some(MergeScope::Due | MergeScope::All) => {
                 let now = self.shared.clock.monotonic_ms();
-                let wait_ms = self.shared.options.claim_patience_ms.max(LOOK_AGAIN_MS);
-                if self.compactor.chore.rest.left_ms(now) < wait_ms {
-                    self.compactor.chore.rest.until(now.saturating_add(wait_ms));
+                let wait_ms = self.shared.options.claim_patience_ms.max(POLL_MS);
+                if self.compactor.job.backoff.left_ms(now) < wait_ms {
+                    self.compactor
+                        .job
+                        .backoff
+                        .until(now.saturating_add(wait_ms));
                 }
             }
         }
@@ -184,11 +184,11 @@ impl Namespace {
     }
 
     /// Runs one merge under the node-wide permit. Returns `true` if more may be due.
-    async fn merge_in_turn(self: &Arc<Self>) -> bool {
+    async fn merge_step(self: &Arc<Self>) -> bool {
         let shutdown = &self.shared.shutdown;
         let Some(wanted) = self.due_merge(&self.view()) else {
             // Another worker merged them meanwhile.
-            return self.compactor.chore.end_step(false);
+            return self.compactor.job.end_step(false);
         };
         let merged = tokio::select! {
             biased;
@@ -201,18 +201,18 @@ impl Namespace {
         };
         let mut gone = false;
         match merged {
-            Ok(Merged::Done { removed, .. }) => {
+            Ok(MergeOutcome::Done { removed, .. }) => {
                 let now = self.shared.clock.monotonic_ms();
                 self.compactor.note_unasked(removed, now);
-                self.compactor.chore.rest.note_success();
+                self.compactor.job.backoff.note_success();
             }
             // Segments still due are claimed or unreadable, so check again later.
-            Ok(Merged::Nothing | Merged::Busy) => {
+            Ok(MergeOutcome::Nothing | MergeOutcome::Busy) => {
                 let now = self.shared.clock.monotonic_ms();
-                let again_ms = self.shared.options.claim_patience_ms.max(LOOK_AGAIN_MS);
+                let again_ms = self.shared.options.claim_patience_ms.max(POLL_MS);
                 self.compactor
-                    .chore
-                    .rest
+                    .job
+                    .backoff
                     .until(now.saturating_add(again_ms));
             }
             Err(error) if error.code() == "namespace_not_found" => gone = true,
@@ -220,7 +220,7 @@ impl Namespace {
         }
         // The same task handles merges that became due meanwhile.
         let is_over = gone || shutdown.is_triggered() || self.due_merge(&self.view()).is_none();
-        self.compactor.chore.end_step(!is_over)
+        self.compactor.job.end_step(!is_over)
     }
 
     fn note_merge_failure(&self, error: &Error) {
@@ -228,21 +228,21 @@ impl Namespace {
             return;
         }
         let now = self.shared.clock.monotonic_ms();
-        self.compactor.chore.rest.note_failure(now);
+        self.compactor.job.backoff.note_failure(now);
         self.shared.metrics.compaction.failures_total.inc();
         self.shared.note_damage(error);
-        tracing::warn!(namespace = %self.name, error = %error.chain(), "segments were not merged");
+        tracing::warn!(namespace = %self.name, error = %error.chain(), "merge failed");
     }
 
     /// Runs the due merges, or a full compaction, and waits for completion.
     ///
     /// Errors: `NotFound`, `Unavailable`, `OutcomeUnknown`; `Corrupted` naming the object. No documents are lost. Cancel
     /// safe when run on its own task: a started merge continues.
-    pub(crate) async fn compact(self: &Arc<Self>, if_needed: bool) -> Result<Compacted> {
+    pub(crate) async fn compact(self: &Arc<Self>, if_needed: bool) -> Result<CompactionReport> {
         let began_ms = self.shared.clock.monotonic_ms();
         let wanted = match if_needed {
-            true => Wanted::Due,
-            false => Wanted::All,
+            true => MergeScope::Due,
+            false => MergeScope::All,
         };
         if !if_needed {
             // Flush first, so that rows deleted or replaced in the tail are removed too.
@@ -250,22 +250,22 @@ impl Namespace {
         }
         let before = self.current_view().await?.state.segments.len() as u64;
         let (mut reason, mut removed_rows) = (None, 0);
-        for _ in 0..ASKED_MERGES_MAX {
+        for _ in 0..MANUAL_MERGES_MAX {
             let merged = {
                 let turn = self.shared.compactions.acquire().await;
                 let _turn = turn.map_err(|_| Error::unavailable("the server is shutting down"))?;
                 self.merge_next(wanted).await
             };
             match merged {
-                Ok(Merged::Done {
+                Ok(MergeOutcome::Done {
                     reason: why,
                     removed,
                 }) => {
                     reason = reason.or(Some(why.name()));
                     removed_rows += removed;
                 }
-                Ok(Merged::Nothing) => break,
-                Ok(Merged::Busy) => {
+                Ok(MergeOutcome::Nothing) => break,
+                Ok(MergeOutcome::Busy) => {
                     return Err(Error::unavailable(format!(
                         "segments of namespace `{}` are being merged by another node",
                         self.name
@@ -280,7 +280,7 @@ impl Namespace {
         }
         let now = self.shared.clock.monotonic_ms();
         let earlier = self.compactor.take_unasked(now);
-        Ok(Compacted {
+        Ok(CompactionReport {
             earlier: earlier.filter(|_| reason.is_none()),
             reason,
             removed_rows,
@@ -291,12 +291,12 @@ impl Namespace {
     }
 
     /// Runs the highest-priority merge.
-    async fn merge_next(self: &Arc<Self>, wanted: Wanted) -> Result<Merged> {
+    async fn merge_next(self: &Arc<Self>, wanted: MergeScope) -> Result<MergeOutcome> {
         let began_ms = self.shared.clock.monotonic_ms();
         let (claim, view, job) = match self.claim_merge(wanted).await? {
-            Claimed::Ours(claim, view, job) => (claim, view, job),
-            Claimed::Nothing => return Ok(Merged::Nothing),
-            Claimed::Busy => return Ok(Merged::Busy),
+            MergeClaim::Ours(claim, view, job) => (claim, view, job),
+            MergeClaim::Nothing => return Ok(MergeOutcome::Nothing),
+            MergeClaim::Busy => return Ok(MergeOutcome::Busy),
         };
         let links = self
             .segment_spans
@@ -326,7 +326,7 @@ impl Namespace {
         metrics.seconds.observe(elapsed_ms as f64 / 1_000.0);
         let (namespace, inputs) = (&self.name, job.inputs.len());
         tracing::debug!(%namespace, inputs, reason = job.reason.name(), removed, "segments merged");
-        Ok(Merged::Done {
+        Ok(MergeOutcome::Done {
             reason: job.reason,
             removed,
         })
@@ -352,8 +352,8 @@ impl Namespace {
     /// Recomputes the merge debt of a view and updates the gauge.
     pub(super) fn count_debt(&self, view: &View) {
         let debt = match view.state.life {
-            Life::Live => pick::debt(&view.state, &self.merge_policy(&view.state)),
-            Life::Dropped | Life::Reaped => 0,
+            Lifecycle::Live => pick::debt(&view.state, &self.merge_policy(&view.state)),
+            Lifecycle::Dropped | Lifecycle::Reaped => 0,
         };
         self.set_debt(debt);
     }
@@ -373,9 +373,9 @@ impl Namespace {
 }
 
 /// The error for a discarded merge.
-fn in_vain(namespace: &Namespace, reason: &str) -> Error {
+fn discarded(namespace: &Namespace, reason: &str) -> Error {
     Error::unavailable(format!(
-        "segments of namespace `{}` were merged in vain: {reason}",
+        "merge of namespace `{}` was discarded: {reason}",
         namespace.name
     ))
 }

@@ -3,7 +3,7 @@
 use super::{Checker, Finding};
 use crate::error::Result;
 use crate::format::path;
-use crate::lsm::state::Life;
+use crate::lsm::state::Lifecycle;
 use crate::types::{NamespaceId, WalSeq};
 
 impl Checker<'_> {
@@ -18,17 +18,17 @@ impl Checker<'_> {
             // Corruption, already reported, hides the end.
             None => "the end of its log cannot be read",
             Some(newest) if newest.seq == WalSeq(0) => "its log is gone",
-            Some(newest) if newest.life == Life::Live => {
+            Some(newest) if newest.life == Lifecycle::Live => {
                 self.report(Finding::Damaged {
                     object: named_by.to_owned(),
                     error: format!(
-                        "it says that namespace {id} is dropped: expected a log that ends with the drop, found one that lives at {}",
+                        "record marks namespace {id} as dropped: expected a log that ends with the drop, found a live one at {}",
                         newest.seq
                     ),
                 });
-                "its log has no end"
+                "its log is still live"
             }
-            Some(newest) if newest.life == Life::Reaped => {
+            Some(newest) if newest.life == Lifecycle::Reaped => {
                 let tombstone = path::manifest(id, newest.seq);
                 return self.remains(id, &tombstone).await;
             }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Checker, Finding, KEYS_A_REQUEST};
+use super::{Checker, Finding, KEYS_PER_REQUEST};
 use crate::error::{Error, Result};
 use crate::format::path;
 use crate::format::record::{self, Marker};
@@ -13,7 +13,7 @@ const MARKERS_MAX: usize = 10_000;
 
 /// The current status of a quarantined object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Marked {
+pub enum QuarantineStatus {
     /// Still corrupt or missing.
     Damaged,
     /// Verified as intact.
@@ -46,11 +46,11 @@ impl Markers {
         }
     }
 
-    fn of(&self, object: &str) -> Marked {
+    fn of(&self, object: &str) -> QuarantineStatus {
         match (self.bad.contains(object), self.read.contains(object)) {
-            (true, _) => Marked::Damaged,
-            (false, true) => Marked::Whole,
-            (false, false) => Marked::Unreferenced,
+            (true, _) => QuarantineStatus::Damaged,
+            (false, true) => QuarantineStatus::Whole,
+            (false, false) => QuarantineStatus::Unreferenced,
         }
     }
 }
@@ -63,7 +63,7 @@ impl Checker<'_> {
         loop {
             let listed = self
                 .bucket
-                .list(&prefix, start_after.as_deref(), Some(KEYS_A_REQUEST))
+                .list(&prefix, start_after.as_deref(), Some(KEYS_PER_REQUEST))
                 .await?;
             for object in &listed {
                 if self.markers.by_object.len() >= MARKERS_MAX {
@@ -75,7 +75,7 @@ impl Checker<'_> {
                 self.load_marker(&object.key).await?;
             }
             match listed.last() {
-                Some(last) if listed.len() == KEYS_A_REQUEST => {
+                Some(last) if listed.len() == KEYS_PER_REQUEST => {
                     start_after = Some(last.key.clone());
                 }
                 _ => return Ok(()),
@@ -109,7 +109,7 @@ impl Checker<'_> {
     }
 
     /// Reports the status of each quarantined object at the end of the check.
-    pub(super) fn tell_markers(&mut self) {
+    pub(super) fn report_markers(&mut self) {
         let markers = std::mem::take(&mut self.markers);
         for (object, marker) in &markers.by_object {
             self.report(Finding::Quarantined {

@@ -18,19 +18,19 @@ use std::sync::Arc;
 use super::handle::not_found;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::record::{self, Genesis, StoreRecord};
-use crate::format::references::Standing;
+use crate::format::references::Reachability;
 use crate::format::{corrupt, dirty, path};
 use crate::store::Bucket;
 use crate::types::{Clock, Entropy, NamespaceId, NamespaceName};
-pub use markers::Marked;
 use markers::Markers;
+pub use markers::QuarantineStatus;
 pub use repair::{Repair, check_and_repair};
 use survey::Survey;
 
 /// Attempts to check a namespace that changes concurrently.
 const TRIES_MAX: u32 = 4;
 /// Keys per list request.
-const KEYS_A_REQUEST: usize = 1_000;
+const KEYS_PER_REQUEST: usize = 1_000;
 
 /// A finding of a check, reported in order of discovery.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -77,7 +77,7 @@ pub enum Finding {
         /// The marker, which may be removed once the object is intact.
         marker: String,
         /// The object's current status.
-        now: Marked,
+        now: QuarantineStatus,
     },
     /// Objects that are not read.
     Skipped {
@@ -90,7 +90,7 @@ pub enum Finding {
 
 /// The summary of a check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Checked {
+pub struct CheckReport {
     /// Live namespaces checked.
     pub namespaces: u64,
     /// Dropped namespaces whose end of log was checked.
@@ -121,7 +121,7 @@ pub struct Checked {
     pub skipped: u64,
 }
 
-impl Checked {
+impl CheckReport {
     /// Whether all required objects are present and intact.
     pub fn is_clean(&self) -> bool {
         self.damaged == 0 && self.missing == 0
@@ -138,12 +138,12 @@ pub async fn check(
     entropy: Arc<dyn Entropy>,
     only: Option<&NamespaceName>,
     tell: &mut (dyn FnMut(&Finding) + Send),
-) -> Result<Checked> {
+) -> Result<CheckReport> {
     let mut checker = Checker {
         bucket,
         clock,
         entropy,
-        done: Checked::default(),
+        done: CheckReport::default(),
         markers: Markers::default(),
         only: only.is_some(),
         tell,
@@ -163,7 +163,7 @@ pub async fn check(
     if only.is_none() {
         checker.dirty_hints().await?;
     }
-    checker.tell_markers();
+    checker.report_markers();
     match only {
         Some(name) if !found => Err(not_found(name)),
         _ => Ok(checker.done),
@@ -175,7 +175,7 @@ struct Checker<'a> {
     bucket: Arc<dyn Bucket>,
     clock: Arc<dyn Clock>,
     entropy: Arc<dyn Entropy>,
-    done: Checked,
+    done: CheckReport,
     markers: Markers,
     /// Whether a single name is checked. Its markers are then loaded once it is resolved.
     only: bool,
@@ -211,7 +211,7 @@ impl Checker<'_> {
             }
             Finding::Quarantined { now, .. } => {
                 self.done.quarantined += 1;
-                self.done.mended += u64::from(*now != Marked::Damaged);
+                self.done.mended += u64::from(*now != QuarantineStatus::Damaged);
             }
             Finding::Skipped { .. } => self.done.skipped += 1,
         }
@@ -285,7 +285,7 @@ impl Checker<'_> {
         loop {
             let listed = self
                 .bucket
-                .list(path::DIRTY, start_after.as_deref(), Some(KEYS_A_REQUEST))
+                .list(path::DIRTY, start_after.as_deref(), Some(KEYS_PER_REQUEST))
                 .await?;
             for object in &listed {
                 self.done.dirty_hints += 1;
@@ -296,7 +296,7 @@ impl Checker<'_> {
                 self.advisory(&object.key, decode).await?;
             }
             match listed.last() {
-                Some(last) if listed.len() == KEYS_A_REQUEST => {
+                Some(last) if listed.len() == KEYS_PER_REQUEST => {
                     start_after = Some(last.key.clone());
                 }
                 _ => return Ok(()),
@@ -321,7 +321,7 @@ impl Checker<'_> {
                     named_by,
                     "name",
                     name,
-                    format_args!("the birth of `{born}`"),
+                    format_args!("the birth record of `{born}`"),
                 );
                 // One of the two is misplaced, but there is no telling which.
                 self.damaged(named_by, &error);
@@ -344,7 +344,7 @@ impl Checker<'_> {
             for (key, needed_by) in &gone {
                 match fresh.references.contains(key) {
                     true if fresh.is_past(key) => {
-                        let error = format!("it is not there, {needed_by} refers to it");
+                        let error = format!("missing, referenced by {needed_by}");
                         let object = key.clone();
                         self.report(Finding::Past { object, error });
                     }
@@ -387,27 +387,29 @@ impl Checker<'_> {
             loop {
                 let listed = self
                     .bucket
-                    .list(&prefix, start_after.as_deref(), Some(KEYS_A_REQUEST))
+                    .list(&prefix, start_after.as_deref(), Some(KEYS_PER_REQUEST))
                     .await?;
                 for object in &listed {
-                    let standing = survey.references.standing(id, newest, &object.key);
+                    let reachability = survey.references.reachability(id, newest, &object.key);
                     let is_slot = object.key.starts_with(&path::wal_prefix(id));
-                    match standing {
-                        Standing::Orphan | Standing::Strange => {
+                    match reachability {
+                        Reachability::Orphan | Reachability::Unrecognized => {
                             let (object, bytes) = (object.key.clone(), object.size_bytes);
                             self.report(Finding::Orphan { object, bytes });
                         }
-                        Standing::Newer if is_slot => {
+                        Reachability::Newer if is_slot => {
                             after_end.get_or_insert_with(|| object.key.clone());
                         }
-                        Standing::Referenced if is_slot => {
+                        Reachability::Referenced if is_slot => {
                             self.slot_between(id, survey, &object.key).await?;
                         }
-                        Standing::Referenced | Standing::Pending(_) | Standing::Newer => {}
+                        Reachability::Referenced
+                        | Reachability::Pending(_)
+                        | Reachability::Newer => {}
                     }
                 }
                 match listed.last() {
-                    Some(last) if listed.len() == KEYS_A_REQUEST => {
+                    Some(last) if listed.len() == KEYS_PER_REQUEST => {
                         start_after = Some(last.key.clone());
                     }
                     _ => break,

@@ -1,13 +1,13 @@
 //! Checks that name records are dense and readable, and resolves each name.
 
-use super::{Checker, Finding, KEYS_A_REQUEST};
+use super::{Checker, Finding, KEYS_PER_REQUEST};
 use crate::error::Result;
 use crate::format::path::{self, NameKey};
 use crate::format::record::{self, Hint, NameRecord};
 use crate::types::{NamespaceId, NamespaceName};
 
 /// A name whose records are being read.
-struct Current {
+struct NameScan {
     name: NamespaceName,
     newest: u64,
     live: Option<(NamespaceId, String)>,
@@ -20,12 +20,12 @@ impl Checker<'_> {
     pub(super) async fn names(&mut self, only: Option<&NamespaceName>) -> Result<bool> {
         let prefix = only.map_or_else(|| path::NAMES.to_owned(), path::name_prefix);
         let mut start_after: Option<String> = None;
-        let mut current: Option<Current> = None;
+        let mut current: Option<NameScan> = None;
         let mut found = false;
         loop {
             let listed = self
                 .bucket
-                .list(&prefix, start_after.as_deref(), Some(KEYS_A_REQUEST))
+                .list(&prefix, start_after.as_deref(), Some(KEYS_PER_REQUEST))
                 .await?;
             for object in &listed {
                 let (name, key) = match path::parse_name_key(&object.key) {
@@ -37,7 +37,7 @@ impl Checker<'_> {
                 };
                 if current.as_ref().is_none_or(|open| open.name != name) {
                     found |= self.close(current.take()).await?;
-                    current = Some(Current {
+                    current = Some(NameScan {
                         name,
                         newest: 0,
                         live: None,
@@ -49,7 +49,7 @@ impl Checker<'_> {
                 }
             }
             match listed.last() {
-                Some(last) if listed.len() == KEYS_A_REQUEST => {
+                Some(last) if listed.len() == KEYS_PER_REQUEST => {
                     start_after = Some(last.key.clone());
                 }
                 _ => break,
@@ -59,7 +59,7 @@ impl Checker<'_> {
         Ok(found)
     }
 
-    async fn name_object(&mut self, open: &mut Current, key: &str, what: NameKey) -> Result<()> {
+    async fn name_object(&mut self, open: &mut NameScan, key: &str, what: NameKey) -> Result<()> {
         let k = match what {
             NameKey::Hint => {
                 return self
@@ -97,7 +97,7 @@ impl Checker<'_> {
     }
 
     /// Checks a name's namespaces once all its records are read. Returns whether it has a live record, readable or not.
-    async fn close(&mut self, name: Option<Current>) -> Result<bool> {
+    async fn close(&mut self, name: Option<NameScan>) -> Result<bool> {
         let Some(name) = name else { return Ok(false) };
         if name.newest == 0 {
             // A hint comes after the record of a name, and no record is ever deleted.

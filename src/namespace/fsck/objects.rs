@@ -6,7 +6,7 @@ use crate::error::Result;
 use crate::format::deletions;
 use crate::format::references::Bitmap;
 use crate::format::segment::{BlockSums, FileCheck, Footer};
-use crate::lsm::{BitmapPlace, Segment};
+use crate::lsm::{BitmapLocation, Segment};
 use crate::store::{Bucket, GetOutcome};
 use crate::types::ObjectRef;
 
@@ -109,8 +109,8 @@ impl Checker<'_> {
     ) -> Result<()> {
         let deletions = &bitmap.deletions;
         match &deletions.bitmap {
-            BitmapPlace::Empty => {}
-            BitmapPlace::Inline(text) => {
+            BitmapLocation::Empty => {}
+            BitmapLocation::Inline(text) => {
                 let named_by = &bitmap.named_by;
                 let decoded = deletions::from_text(named_by, text).and_then(|bytes| {
                     deletions::decode(named_by, &bytes, bitmap.rows, deletions.rows)
@@ -119,7 +119,7 @@ impl Checker<'_> {
                     self.damaged(named_by, &error);
                 }
             }
-            BitmapPlace::Stored(object) => {
+            BitmapLocation::Stored(object) => {
                 let verdict = match self.file(object, None).await? {
                     Verdict::Whole => stored_bitmap(&*self.bucket, object, bitmap).await?,
                     verdict => verdict,

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::{Checked, Finding, Marked, check};
+use super::{CheckReport, Finding, QuarantineStatus, check};
 use crate::error::Result;
 use crate::format::path::{self, KeyKind, NameKey};
 use crate::format::record::{self, Genesis};
@@ -61,14 +61,14 @@ pub async fn check_and_repair(
     accept_loss: bool,
     tell: &mut (dyn FnMut(&Finding) + Send),
     told: &mut (dyn FnMut(&Repair) + Send),
-) -> Result<Checked> {
+) -> Result<CheckReport> {
     let mut found = Vec::new();
     let mut checked = checked(engine, only, &mut |finding| {
         tell(finding);
         keep(&mut found, finding);
     })
     .await?;
-    let mut repairing = Repairing {
+    let mut repairing = Repairer {
         engine,
         names: BTreeMap::new(),
         rewritten: BTreeSet::new(),
@@ -94,7 +94,7 @@ async fn checked(
     engine: &Engine,
     only: Option<&NamespaceName>,
     tell: &mut (dyn FnMut(&Finding) + Send),
-) -> Result<Checked> {
+) -> Result<CheckReport> {
     let shared = &engine.shared;
     let bucket = Arc::clone(&shared.bucket);
     let (clock, entropy) = (Arc::clone(&shared.clock), Arc::clone(&shared.entropy));
@@ -110,7 +110,7 @@ fn keep(found: &mut Vec<Finding>, finding: &Finding) {
 }
 
 /// A repair in progress.
-struct Repairing<'a> {
+struct Repairer<'a> {
     engine: &'a Engine,
     /// Namespace names by birth record key. `None` if the record is unreadable.
     names: BTreeMap<String, Option<NamespaceName>>,
@@ -123,7 +123,7 @@ struct Repairing<'a> {
     told: &'a mut (dyn FnMut(&Repair) + Send),
 }
 
-impl Repairing<'_> {
+impl Repairer<'_> {
     fn leave(&mut self, object: &str, why: &str) {
         if self.left.insert(object.to_owned()) {
             let (object, why) = (object.to_owned(), why.to_owned());
@@ -147,17 +147,14 @@ impl Repairing<'_> {
             Finding::Advisory { object, .. } => match path::kind_of(object) {
                 KeyKind::Head | KeyKind::Hint => self.rewrite(object).await,
                 _ => {
-                    self.leave(
-                        object,
-                        "it is passed over, and servers write it again or delete it",
-                    );
+                    self.leave(object, "servers ignore it, and will rewrite or delete it");
                     Ok(())
                 }
             },
             Finding::Past { object, .. } => {
                 self.leave(
                     object,
-                    "it has been replaced; it goes with the older states that refer to it",
+                    "already replaced; it expires with the historical states that reference it",
                 );
                 Ok(())
             }
@@ -246,13 +243,13 @@ impl Repairing<'_> {
     }
 
     /// Reports remaining corruption and removes obsolete markers.
-    async fn conclude(&mut self, finding: &Finding, checked: &mut Checked) {
+    async fn conclude(&mut self, finding: &Finding, checked: &mut CheckReport) {
         match finding {
             Finding::Damaged { object, .. } | Finding::Missing { object, .. } => {
                 self.leave(object, remedy(path::kind_of(object)));
             }
             Finding::Quarantined {
-                now: Marked::Damaged,
+                now: QuarantineStatus::Damaged,
                 ..
             } => {}
             Finding::Quarantined { object, marker, .. } => {
@@ -292,15 +289,15 @@ impl Repairing<'_> {
 fn remedy(kind: KeyKind) -> &'static str {
     match kind {
         KeyKind::Documents | KeyKind::Deletions => {
-            "it holds documents' only copy, or which of them are gone: put it from a backup over it"
+            "it is the only copy of these documents or deletions: overwrite it from a backup"
         }
         KeyKind::Slot => {
-            "it is an entry of the log, which nothing else has: put it from a backup over it, or accept the loss of its documents with --accept-loss"
+            "it is the only copy of a log entry: overwrite it from a backup, or accept the loss of its documents with --accept-loss"
         }
         KeyKind::Manifest => {
-            "older manifests and the log are read instead; it is let go once two newer ones are there"
+            "older manifests and the log are read instead; it is deleted once two newer ones exist"
         }
-        KeyKind::Index => "its documents did not give another: see above",
-        _ => "put it from a backup over it",
+        KeyKind::Index => "it could not be rebuilt from its documents: see above",
+        _ => "overwrite it from a backup",
     }
 }

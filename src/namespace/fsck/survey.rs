@@ -6,8 +6,8 @@ use super::{Checker, Finding, is_verdict};
 use crate::error::{Error, Result};
 use crate::format::references::References;
 use crate::format::{Slot, manifest, path, wal as codec};
-use crate::lsm::state::Life;
-use crate::lsm::{Anchor, Applied, Entry, Rotation, State};
+use crate::lsm::state::Lifecycle;
+use crate::lsm::{Anchor, ApplyOutcome, Entry, Rotation, State};
 use crate::store::GetOutcome;
 use crate::types::{NamespaceId, SlotName, WalSeq};
 use crate::wal::{Wal, WalOptions};
@@ -64,7 +64,7 @@ impl Checker<'_> {
                 false => Some(survey),
             });
         };
-        if base.life == Life::Reaped {
+        if base.life == Lifecycle::Reaped {
             // The final manifest replaces the log, which may be gone.
             survey.newest = Some(base);
             return Ok(Some(survey));
@@ -84,7 +84,7 @@ impl Checker<'_> {
                     Anchor::NoManifest => path::manifest_prefix(id),
                 };
                 let error = Error::corrupted(format!(
-                    "object `{object}` is not the one the newest manifest knows"
+                    "object `{object}` does not match the newest manifest"
                 ));
                 survey.damaged(&object, &error);
             }
@@ -135,7 +135,7 @@ impl Checker<'_> {
                 // Any error was already reported.
                 let _ = survey.needed.add_state(key, &state);
             }
-            let is_end = state.life == Life::Reaped;
+            let is_end = state.life == Lifecycle::Reaped;
             if !is_end && !self.slots_of(id, key, &state, last, survey).await? {
                 return Ok(None);
             }
@@ -236,7 +236,7 @@ impl Checker<'_> {
                     return Ok(None);
                 }
             };
-            if applied == Applied::Effective
+            if applied == ApplyOutcome::Effective
                 && matches!(
                     slot.entry,
                     Entry::Flush { .. } | Entry::Compact { .. } | Entry::IndexBuild { .. }

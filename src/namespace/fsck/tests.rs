@@ -10,7 +10,7 @@ use super::*;
 use crate::format::deletions;
 use crate::format::references::Bitmap;
 use crate::format::segment::object_ref;
-use crate::lsm::{BitmapPlace, Deletions};
+use crate::lsm::{BitmapLocation, Deletions};
 use crate::namespace::{Engine, EngineOptions, World};
 use crate::query::request::{Consistency, Include, Paging, Query, RankBy};
 use crate::runtime::{ComputePool, ManualClock, SeededEntropy};
@@ -77,7 +77,7 @@ async fn flushed() -> (Arc<dyn Bucket>, Engine) {
     (bucket, engine)
 }
 
-async fn run(bucket: &Arc<dyn Bucket>) -> (Checked, Vec<Finding>) {
+async fn run(bucket: &Arc<dyn Bucket>) -> (CheckReport, Vec<Finding>) {
     let mut found = Vec::new();
     let mut tell = |finding: &Finding| found.push(finding.clone());
     let done = check(Arc::clone(bucket), clock(), entropy(), None, &mut tell).await;
@@ -246,7 +246,7 @@ async fn bitmap_that_is_as_it_was_written_and_not_of_its_segment_is_damaged() {
             deletions: Deletions {
                 generation: 1,
                 rows: count,
-                bitmap: BitmapPlace::Stored(object_ref("dv".to_owned(), &object)),
+                bitmap: BitmapLocation::Stored(object_ref("dv".to_owned(), &object)),
             },
             rows,
             named_by: "manifest".to_owned(),
@@ -255,7 +255,7 @@ async fn bitmap_that_is_as_it_was_written_and_not_of_its_segment_is_damaged() {
             bucket: Arc::clone(&bucket),
             clock: clock(),
             entropy: entropy(),
-            done: Checked::default(),
+            done: CheckReport::default(),
             markers: Markers::default(),
             only: false,
             tell: &mut |_| {},
@@ -354,13 +354,13 @@ async fn check_tells_whether_marked_objects_are_still_damaged() {
         (told, done.quarantined, done.mended, done.damaged)
     };
     let of = |now| Some((key.clone(), now));
-    assert_eq!(told().await, (of(Marked::Damaged), 1, 0, 1));
+    assert_eq!(told().await, (of(QuarantineStatus::Damaged), 1, 0, 1));
     bucket.put(&key, whole).await.expect("a put");
-    assert_eq!(told().await, (of(Marked::Whole), 1, 1, 0));
+    assert_eq!(told().await, (of(QuarantineStatus::Whole), 1, 1, 0));
     let world = flushed_world(&bucket);
     let engine = Engine::new(world, EngineOptions::default());
     engine.delete(&name()).await.expect("a drop");
-    assert_eq!(told().await, (of(Marked::Unreferenced), 1, 1, 0));
+    assert_eq!(told().await, (of(QuarantineStatus::Unreferenced), 1, 1, 0));
     let marker = path::quarantine(&key);
     bucket
         .put(&marker, Bytes::from_static(b"torn"))

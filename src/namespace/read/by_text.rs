@@ -5,14 +5,14 @@ use std::sync::Arc;
 
 use futures::stream::TryStreamExt;
 
-use super::merge::Ordered;
+use super::merge::SortedRow;
 use super::segment::{matching, ordered_of};
 use super::source::{Part, PartId, Source};
 use super::tail;
-use super::text::{Clause, Numbers, Texts};
+use super::text::{Clause, ScoreColumns, Texts};
 use crate::error::{Error, Result};
 use crate::filter::{BoundFilter, Columns, RowMask};
-use crate::index::Scored;
+use crate::index::ScoredRow;
 use crate::lsm::Chunk;
 use crate::query::bind::BoundQuery;
 use crate::query::order::{BoundOrder, OrderTop, cut};
@@ -24,12 +24,12 @@ use crate::types::{AttrId, DocId, IdKind, limits};
 /// Candidate rows of a part, ascending, and their scores.
 struct Candidates {
     rows: Arc<[u32]>,
-    numbers: Numbers,
+    numbers: ScoreColumns,
 }
 
 impl Candidates {
     /// Collects the matches of a single clause.
-    fn of(clause: &Clause, found: &[Scored]) -> Self {
+    fn of(clause: &Clause, found: &[ScoredRow]) -> Self {
         let scores = found.iter().map(|one| one.score).collect();
         Self {
             rows: found.iter().map(|one| one.row).collect(),
@@ -45,7 +45,7 @@ pub(super) async fn ordered(
     order: &Arc<BoundOrder>,
     score: &BoundScore,
     k: usize,
-) -> Result<Vec<Ordered>> {
+) -> Result<Vec<SortedRow>> {
     let live = match filter {
         None => Arc::clone(&part.live),
         Some(filter) => Arc::new(matching(part, filter).await?),
@@ -96,7 +96,7 @@ pub(super) async fn ordered(
     let batches = part
         .reader
         .columns(&attrs, true, Some(rows), &part.scan, each);
-    let found: Vec<Vec<Ordered>> = batches.await?.try_collect().await?;
+    let found: Vec<Vec<SortedRow>> = batches.await?.try_collect().await?;
     Ok(found.into_iter().flatten().collect())
 }
 
@@ -110,9 +110,9 @@ pub(super) fn ordered_in_tail(
     query: &BoundQuery,
     part: Range<usize>,
     order: &Arc<BoundOrder>,
-) -> Result<Vec<Ordered>> {
+) -> Result<Vec<SortedRow>> {
     let (k, mut best) = (query.wanted(), Vec::new());
-    let cut = |best: &mut Vec<Ordered>| cut(best, k, order.per.as_ref(), Ordered::alike);
+    let cut = |best: &mut Vec<SortedRow>| cut(best, k, order.per.as_ref(), SortedRow::alike);
     for number in part {
         let chunk = &source.tail.chunks[number];
         let live = tail::visible(chunk, source, query.filter.as_ref())?;
@@ -133,12 +133,12 @@ fn ordered_in_chunk(
     live: &RowMask,
     order: &Arc<BoundOrder>,
     k: usize,
-) -> Result<Vec<Ordered>> {
+) -> Result<Vec<SortedRow>> {
     let looked_up = source.texts.as_deref().zip(order.by_text());
     let (texts, score) = looked_up.ok_or_else(not_looked_up)?;
     let part = PartId::Tail(number);
     let found = match texts.alone(score) {
-        Some(clause) => enough(clause, part, live, k)?,
+        Some(clause) => top_with_ties(clause, part, live, k)?,
         None => candidates(texts, part, live, score)?,
     };
     if found.rows.is_empty() {
@@ -151,7 +151,7 @@ fn ordered_in_chunk(
 }
 
 /// Returns the rows of a part that score at least as high as the `k`-th. Ties are broken later, by id.
-fn enough(clause: &Clause, part: PartId, live: &RowMask, k: usize) -> Result<Candidates> {
+fn top_with_ties(clause: &Clause, part: PartId, live: &RowMask, k: usize) -> Result<Candidates> {
     let floor = clause.floor();
     let mut found = clause.postings(part)?.all(&clause.scorer, live)?;
     found.retain(|one| one.score >= floor);
@@ -171,7 +171,7 @@ fn ranked(
     ids: &[DocId],
     order: &Arc<BoundOrder>,
     k: usize,
-) -> Result<Vec<Ordered>> {
+) -> Result<Vec<SortedRow>> {
     let kind = ids.first().map_or(IdKind::Uint, DocId::kind);
     let batch = rows::with_numbers(&rows::of_ids(kind, ids)?, numbers)?;
     let rows = BatchRows::all(&rows);
@@ -187,7 +187,7 @@ fn candidates(
     live: &RowMask,
     score: &BoundScore,
 ) -> Result<Candidates> {
-    let mut scored: Vec<(AttrId, Vec<Scored>)> = Vec::new();
+    let mut scored: Vec<(AttrId, Vec<ScoredRow>)> = Vec::new();
     let mut found = RowMask::none(live.len());
     for clause in texts.clauses(&score.texts()) {
         let postings = clause.postings(part)?;

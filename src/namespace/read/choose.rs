@@ -8,16 +8,16 @@ use super::source::Part;
 use crate::error::Result;
 use crate::filter::BoundFilter;
 use crate::format::segment::{Footer, RowOrder};
-use crate::index::{self, AttributeIndex, Column, Indexed, Sources, TopKey};
+use crate::index::{self, AttributeIndex, Column, IndexCoverage, Sources, TopKey};
 use crate::lsm::Segment;
 use crate::query::order::BoundOrder;
-use crate::query::plan::{Known, Plan};
+use crate::query::plan::{CostInputs, Plan};
 use crate::query::{BoundQuery, BoundRank, BoundTotals};
-use crate::segment::{is_of_ids, is_of_tokens};
+use crate::segment::{is_id_leaf, is_indexed_token_leaf};
 
 /// The consumer of a filter's matches.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Wanted<'a> {
+pub(super) enum FilterUse<'a> {
     /// A top-k query.
     Rows(&'a BoundQuery),
     /// Aggregates over all matches.
@@ -28,7 +28,7 @@ pub(super) enum Wanted<'a> {
 #[derive(Debug)]
 pub(super) struct Choice {
     pub(super) plan: Plan,
-    pub(super) known: Known,
+    pub(super) known: CostInputs,
     /// Ranges of the index file that the ranking reads.
     ahead: Vec<Range<u64>>,
 }
@@ -47,16 +47,16 @@ impl Choice {
 pub(super) async fn choose(
     part: &Part,
     filter: &BoundFilter,
-    wanted: Wanted<'_>,
+    wanted: FilterUse<'_>,
     asked: Option<Plan>,
 ) -> Result<Choice> {
     let footer = part.reader.footer().await?;
     let columns = match wanted {
-        Wanted::Rows(query) => match &query.rank {
+        FilterUse::Rows(query) => match &query.rank {
             BoundRank::Order(order) => of_order(&footer, order),
             BoundRank::Vector { .. } => None,
         },
-        Wanted::Totals(totals) => of_totals(&footer, totals),
+        FilterUse::Totals(totals) => of_totals(&footer, totals),
     };
     let ahead: Vec<Range<u64>> = columns.iter().flatten().filter_map(ranges_of).collect();
     let n_bytes = filter.weight();
@@ -67,12 +67,12 @@ pub(super) async fn choose(
     );
     let guess = move || guess(&footer, reader.segment(), &filter, rows);
     let guessed = part.compute.run_sized(n_bytes, guess).await?;
-    let known = Known {
+    let known = CostInputs {
         wanted: match wanted {
             // The top rows belong to earlier pages and are all skipped.
-            Wanted::Rows(query) if query.continues => None,
-            Wanted::Rows(query) => Some(query.wanted() as u64),
-            Wanted::Totals(_) => None,
+            FilterUse::Rows(query) if query.continues => None,
+            FilterUse::Rows(query) => Some(query.wanted() as u64),
+            FilterUse::Totals(_) => None,
         },
         absent_bytes: part.reader.absent_bytes(&ahead).await?,
         rank_bytes: columns.map(|columns| {
@@ -89,12 +89,12 @@ pub(super) async fn choose(
 }
 
 /// Estimates the selectivity and cost of a filter over `rows` rows of a segment.
-fn guess(footer: &Footer, segment: &Segment, filter: &BoundFilter, rows: u64) -> Known {
+fn guess(footer: &Footer, segment: &Segment, filter: &BoundFilter, rows: u64) -> CostInputs {
     let stats = &segment.stats;
     let lookup = |attr| footer.indexed(attr);
     let sources = Sources {
         lookup: &lookup,
-        is_known: &|leaf| is_of_ids(leaf) || is_of_tokens(segment, leaf),
+        is_known: &|leaf| is_id_leaf(leaf) || is_indexed_token_leaf(segment, leaf),
     };
     let (by_index, rest) = index::split(filter, sources);
     let left = by_index
@@ -104,7 +104,7 @@ fn guess(footer: &Footer, segment: &Segment, filter: &BoundFilter, rows: u64) ->
         columns if columns.attrs.is_empty() && !columns.id => 0,
         columns => footer.column_bytes(&columns.attrs(), columns.id),
     };
-    Known {
+    CostInputs {
         rows,
         wanted: None,
         share: index::estimate(filter, stats, &lookup).share,
@@ -133,9 +133,9 @@ fn of_totals(footer: &Footer, totals: &BoundTotals) -> Option<Vec<Arc<AttributeI
     let mut columns = Vec::new();
     for attr in totals.attributes() {
         match footer.indexed(attr) {
-            Indexed::Absent => {}
-            Indexed::By(index) => columns.push(index),
-            Indexed::Not => return None,
+            IndexCoverage::Absent => {}
+            IndexCoverage::By(index) => columns.push(index),
+            IndexCoverage::Not => return None,
         }
     }
     Some(columns)

@@ -6,8 +6,8 @@ use futures::future;
 use futures::stream::TryStreamExt;
 
 use super::lost::of_segment;
-use super::near::{Indexed, Wanted};
-use super::segment::{Scanned, is_sparse};
+use super::near::{ClusteredPart, NearestQuery};
+use super::segment::{SegmentTop, is_sparse};
 use super::source::Part;
 use crate::error::Result;
 use crate::filter::RowMask;
@@ -23,9 +23,9 @@ const RERANKED_IN_PLACE_BYTES: usize = 4 << 20;
 const AHEAD_ROWS: usize = 4;
 
 /// Runs an exact scan over the matching rows of a segment.
-pub(super) async fn compare_part(part: &Part, wanted: Wanted<'_>) -> Result<Scanned> {
+pub(super) async fn compare_part(part: &Part, wanted: NearestQuery<'_>) -> Result<SegmentTop> {
     let best = part.span().scope(compare_all(part, wanted)).await;
-    Ok(Scanned::Nearest {
+    Ok(SegmentTop::Nearest {
         number: part.number,
         best: best
             .map_err(|error| of_segment(error, part.reader.segment()))?
@@ -35,7 +35,7 @@ pub(super) async fn compare_part(part: &Part, wanted: Wanted<'_>) -> Result<Scan
 }
 
 /// The nearest of all matching rows, by distance, then row.
-async fn compare_all(part: &Part, wanted: Wanted<'_>) -> Result<TopK<u32, f64>> {
+async fn compare_all(part: &Part, wanted: NearestQuery<'_>) -> Result<TopK<u32, f64>> {
     let (mask, k) = (&part.live, wanted.count);
     let query = PreparedQuery::new(wanted.metric, wanted.vector);
     let n_rows = mask.count();
@@ -104,10 +104,10 @@ fn nearest_of(
 
 /// Re-ranks the candidates by their full vectors.
 pub(super) async fn rerank(
-    indexed: &[Indexed],
+    indexed: &[ClusteredPart],
     mut chosen: Vec<Candidate>,
-    wanted: Wanted<'_>,
-) -> Result<Vec<Scanned>> {
+    wanted: NearestQuery<'_>,
+) -> Result<Vec<SegmentTop>> {
     chosen.sort_unstable_by_key(|candidate| {
         u64::from(candidate.index) << 32 | u64::from(candidate.row)
     });
@@ -133,7 +133,7 @@ pub(super) async fn rerank(
         }
     }
     let query = &PreparedQuery::new(wanted.metric, wanted.vector);
-    let scanned = |part: &Part, best| Scanned::Nearest {
+    let scanned = |part: &Part, best| SegmentTop::Nearest {
         number: part.number,
         best,
         by_codes: true,
@@ -141,7 +141,7 @@ pub(super) async fn rerank(
     let resident = resident
         .into_iter()
         .map(|(part, rows, vectors)| scanned(part, compare_resident(part, &vectors, query, rows)));
-    let mut found: Vec<Scanned> = resident.collect();
+    let mut found: Vec<SegmentTop> = resident.collect();
     let absent = absent.into_iter().map(|(part, rows)| async move {
         let best = compare_rows(part, query, wanted, rows).await;
         let best = best.map_err(|error| of_segment(error, part.reader.segment()));
@@ -180,12 +180,12 @@ fn compare_resident(
 async fn compare_rows(
     part: &Part,
     query: &PreparedQuery,
-    wanted: Wanted<'_>,
+    wanted: NearestQuery<'_>,
     rows: &[u32],
 ) -> Result<TopK<u32, f64>> {
     let (reader, attribute) = (&part.reader, wanted.attribute);
     let vectors = reader.row_vectors(attribute, rows);
-    let (vectors, ()) = future::join(vectors, reader.expect_ids_of(rows)).await;
+    let (vectors, ()) = future::join(vectors, reader.prefetch_ids(rows)).await;
     let vectors = match part.or_documents(vectors)? {
         Some(vectors) => vectors,
         None => reader.row_vectors_by_blocks(attribute, rows).await?,

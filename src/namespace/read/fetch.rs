@@ -7,15 +7,15 @@ use arrow::array::RecordBatch;
 use futures::stream::{self, StreamExt, TryStreamExt};
 
 use super::lost::of_segment;
-use super::merge::{Found, Winner};
-use super::source::{Place, Source};
+use super::merge::{Winner, Winners};
+use super::source::{RowAddress, Source};
 use crate::error::{Error, Result};
 use crate::filter::{Columns, RowMask};
 use crate::namespace::SEGMENTS_AT_ONCE;
 use crate::namespace::handle::{Namespace, View};
 use crate::query::bind::BoundQuery;
 use crate::query::compute::BoundCompute;
-use crate::query::reply::{Computed, Explanation, Row};
+use crate::query::reply::{ComputedValue, Explanation, Row};
 use crate::rows;
 use crate::runtime::Permit;
 use crate::segment::{SegmentBatch, SegmentReader};
@@ -30,7 +30,7 @@ const COUNTED_BYTES_MIN: u64 = 1 << 20;
 
 /// Rows fetched from segments.
 #[derive(Debug, Default)]
-pub(super) struct Fetched {
+pub(super) struct FetchedRows {
     batches: Vec<RecordBatch>,
     /// Maps (segment, row) to (batch, offset).
     rows: HashMap<(usize, u32), (usize, usize)>,
@@ -38,7 +38,7 @@ pub(super) struct Fetched {
     ids: HashMap<(usize, u32), DocId>,
 }
 
-impl Fetched {
+impl FetchedRows {
     /// The batch number and offset of a row.
     fn place(&self, segment: usize, row: u32) -> Result<(usize, usize)> {
         self.rows.get(&(segment, row)).copied().ok_or_else(|| {
@@ -67,7 +67,7 @@ pub(super) async fn with_ids(
     source: &Source,
     mut wanted: BTreeMap<usize, Vec<u32>>,
     attrs: &[AttrId],
-) -> Result<Fetched> {
+) -> Result<FetchedRows> {
     let mut ids = HashMap::new();
     if attrs.is_empty() {
         for (number, rows) in &mut wanted {
@@ -86,7 +86,7 @@ pub(super) async fn with_ids(
         wanted.retain(|_, rows| !rows.is_empty());
     }
     let fetched = from_segments(source, wanted, attrs, true).await?;
-    Ok(Fetched { ids, ..fetched })
+    Ok(FetchedRows { ids, ..fetched })
 }
 
 /// Reads rows, keyed by segment number, with one column read per segment.
@@ -95,7 +95,7 @@ pub(super) async fn from_segments(
     wanted: BTreeMap<usize, Vec<u32>>,
     attrs: &[AttrId],
     with_id: bool,
-) -> Result<Fetched> {
+) -> Result<FetchedRows> {
     let reads = wanted.into_iter().map(|(number, mut rows)| {
         rows.sort_unstable();
         rows.dedup();
@@ -111,7 +111,7 @@ pub(super) async fn from_segments(
         .buffered(SEGMENTS_AT_ONCE)
         .try_collect()
         .await?;
-    let mut found = Fetched::default();
+    let mut found = FetchedRows::default();
     for (number, batches) in read {
         for SegmentBatch { rows, batch } in batches {
             for at in 0..rows.len() {
@@ -146,11 +146,11 @@ async fn read(
 pub(super) async fn rows(
     source: &Source,
     query: &Arc<BoundQuery>,
-    found: Found,
+    found: Winners,
 ) -> Result<Vec<Row>> {
     let (winners, fetched) = match found {
-        Found::Whole(winners, fetched) => (page(query, winners), fetched),
-        Found::Ranked(winners) => {
+        Winners::Whole(winners, fetched) => (page(query, winners), fetched),
+        Winners::Ranked(winners) => {
             let winners = page(query, winners);
             let columns = wanted(query);
             let attrs = columns.attrs();
@@ -158,12 +158,12 @@ pub(super) async fn rows(
             let with_id = columns.id || (attrs.is_empty() && !query.compute.is_empty());
             let mut rows: BTreeMap<usize, Vec<u32>> = BTreeMap::new();
             for winner in &winners {
-                if let Place::Segment { segment, row } = winner.place {
+                if let RowAddress::Segment { segment, row } = winner.place {
                     rows.entry(segment).or_default().push(row);
                 }
             }
             let fetched = match attrs.is_empty() && !with_id {
-                true => Fetched::default(),
+                true => FetchedRows::default(),
                 false => {
                     let _work = Box::pin(work(source, &rows)).await?;
                     from_segments(source, rows, &attrs, with_id).await?
@@ -175,7 +175,7 @@ pub(super) async fn rows(
     let (source, query) = (source.clone(), Arc::clone(query));
     let compute = Arc::clone(&source.compute);
     let bytes = weight(&source, &query, &winners, &fetched)?;
-    let work = move || made(&source, &query, &winners, &fetched);
+    let work = move || build_rows(&source, &query, &winners, &fetched);
     compute.run_sized(bytes, work).await?
 }
 
@@ -198,7 +198,7 @@ fn weight(
     source: &Source,
     query: &BoundQuery,
     winners: &[Winner],
-    fetched: &Fetched,
+    fetched: &FetchedRows,
 ) -> Result<u64> {
     if query.is_bare() && !source.explains {
         return Ok(size_of_val(winners) as u64);
@@ -209,8 +209,10 @@ fn weight(
     }
     let weights = winners.iter().map(|winner| match winner.place {
         _ if query.is_bare() => Ok(0),
-        Place::Tail { chunk, row } => Ok(rows::row_bytes(source.tail.chunks[chunk].rows(), row)),
-        Place::Segment { segment, row } => {
+        RowAddress::Tail { chunk, row } => {
+            Ok(rows::row_bytes(source.tail.chunks[chunk].rows(), row))
+        }
+        RowAddress::Segment { segment, row } => {
             let (batch, at) = fetched.place(segment, row)?;
             Ok(rows::row_bytes(&fetched.batches[batch], at))
         }
@@ -235,11 +237,11 @@ fn page(query: &BoundQuery, winners: Vec<Winner>) -> Vec<Winner> {
     page.take(query.limit).collect()
 }
 
-fn made(
+fn build_rows(
     source: &Source,
     query: &BoundQuery,
     winners: &[Winner],
-    fetched: &Fetched,
+    fetched: &FetchedRows,
 ) -> Result<Vec<Row>> {
     let mut rows = Vec::with_capacity(winners.len());
     // Per source batch: the index of each winner and its offset in the batch.
@@ -247,7 +249,7 @@ fn made(
     for (at, winner) in winners.iter().enumerate() {
         let attributes = match winner.place {
             _ if query.is_bare() => Vec::new(),
-            Place::Tail { chunk, row } => {
+            RowAddress::Tail { chunk, row } => {
                 // A chunk's row count fits in a u32.
                 places
                     .entry((true, chunk))
@@ -255,7 +257,7 @@ fn made(
                     .push((at, row as u32));
                 included(query, source.tail.chunks[chunk].rows(), row)
             }
-            Place::Segment { segment, row } => {
+            RowAddress::Segment { segment, row } => {
                 let (number, row) = fetched.place(segment, row)?;
                 places
                     .entry((false, number))
@@ -287,14 +289,16 @@ fn made(
         let mut batch = rows::take_rows(&batch, &chosen)?;
         if let Some(texts) = &source.texts {
             let of_batch = places.iter().map(|(at, _)| winners[*at].place);
-            batch = texts.beside(&of_batch.collect::<Vec<_>>(), &batch)?;
+            batch = texts.with_scores(&of_batch.collect::<Vec<_>>(), &batch)?;
         }
         for (name, compute) in &query.compute {
             let values = match (compute, &source.texts) {
                 (BoundCompute::Highlight { .. }, Some(texts)) => texts.highlight(compute, &batch),
                 _ => {
                     let numbers = compute.eval(&batch).into_iter();
-                    numbers.map(|number| number.map(Computed::Dist)).collect()
+                    numbers
+                        .map(|number| number.map(ComputedValue::Dist))
+                        .collect()
                 }
             };
             for ((at, _), value) in places.iter().zip(values) {

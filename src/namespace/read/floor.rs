@@ -13,19 +13,19 @@ use crate::types::{AttrId, DocId};
 /// Minimum acceptable recall per segment.
 const FLOOR: f64 = 0.95;
 /// True nearest neighbours to sample in a segment before its recall is evaluated.
-const JUDGED_BY: u64 = 200;
+const SAMPLE_ROWS_MIN: u64 = 200;
 /// Maximum number of times the target miss rate is halved: down to 1/32.
 const HALVINGS_MAX: i32 = 5;
 /// Maximum segments tracked. Beyond that, an arbitrary one is evicted and measured again.
 const SEGMENTS_MAX: usize = 4_096;
 
 /// The hash of a segment's index file, and a vector attribute.
-type Searched = (u128, AttrId);
+type IndexKey = (u128, AttrId);
 
 /// Recall measurements per segment.
 #[derive(Debug, Default)]
 pub(in crate::namespace) struct RecallFloor {
-    tallies: Mutex<BTreeMap<Searched, Tally>>,
+    tallies: Mutex<BTreeMap<IndexKey, Tally>>,
     /// Whether any segment's search has been widened. Until then, searches skip the lock.
     is_widened: AtomicBool,
 }
@@ -39,7 +39,7 @@ struct Tally {
 
 impl RecallFloor {
     /// The miss rate to target in a segment so that the actual rate is `missed`.
-    pub(super) fn aim(&self, searched: Searched, missed: f64) -> f64 {
+    pub(super) fn aim(&self, searched: IndexKey, missed: f64) -> f64 {
         if !self.is_widened.load(Ordering::Relaxed) {
             return missed;
         }
@@ -53,7 +53,7 @@ impl RecallFloor {
 
     /// Records that a search found `found` of `all` true nearest neighbours in a segment. If the segment's recall is too low,
     /// widens later searches and returns that recall.
-    fn count(&self, searched: Searched, found: u64, all: u64) -> Option<f64> {
+    fn count(&self, searched: IndexKey, found: u64, all: u64) -> Option<f64> {
         let mut tallies = self.tallies.lock();
         if tallies.len() >= SEGMENTS_MAX && !tallies.contains_key(&searched) {
             tallies.pop_first();
@@ -61,7 +61,7 @@ impl RecallFloor {
         let tally = tallies.entry(searched).or_default();
         tally.found += found;
         tally.all += all;
-        if tally.all < JUDGED_BY {
+        if tally.all < SAMPLE_ROWS_MIN {
             return None;
         }
         let recall = tally.found as f64 / tally.all as f64;
@@ -96,7 +96,7 @@ pub(super) async fn count(
             tracing::warn!(
                 object = %segment.index.path,
                 recall,
-                "searches for vectors find too few rows of a segment, more of its clusters are looked into"
+                "recall below target, probing more clusters of this segment"
             );
         }
     }

@@ -10,10 +10,10 @@ use std::sync::{Arc, Weak};
 use futures::future;
 
 use super::exact::{ROWS_LOOKED_UP_MAX, rerank};
-use super::near::{Indexed, LOOKED_THROUGH_BYTES, Wanted};
-use super::often::Work;
-use super::partial::{Found, Masks, PartialIndexes};
-use super::segment::Scanned;
+use super::near::{ClusteredPart, INLINE_SCAN_BYTES, NearestQuery};
+use super::partial::{IndexLookup, Masks, PartialIndexes};
+use super::segment::SegmentTop;
+use super::warmup::WarmupJob;
 use crate::error::Result;
 use crate::runtime::ComputePool;
 use crate::runtime::allocator::use_huge_pages;
@@ -21,7 +21,7 @@ use crate::segment::SegmentReader;
 use crate::store::cache::BlockCache;
 use crate::telemetry::Span;
 use crate::types::AttrId;
-use crate::vector::ivf::{Candidate, Joint, Matching, Place, Search, SlotFilter};
+use crate::vector::ivf::{Candidate, JointIndex, RowSlot, ScanFilter, Search, SlotFilter};
 
 /// Row lookups that cost as much as picking the matches from one cluster.
 const ROWS_A_CLUSTER: usize = 2;
@@ -39,11 +39,11 @@ const MARKED_A_ROW: usize = 100;
 
 /// The joined codes of a set of segments.
 #[derive(Debug)]
-pub(in crate::namespace) struct Together {
-    joint: Joint,
-    partial: PartialIndexes<Joint>,
+pub(in crate::namespace) struct JoinedIndex {
+    joint: JointIndex,
+    partial: PartialIndexes<JointIndex>,
     /// Partial indexes of broader filters. The cache owns them and keeps them in spare memory.
-    large: PartialIndexes<Weak<Joint>>,
+    large: PartialIndexes<Weak<JointIndex>>,
     slot_filters: PartialIndexes<SlotFilter>,
     /// The hash of each segment's index file.
     members: Vec<u128>,
@@ -51,31 +51,31 @@ pub(in crate::namespace) struct Together {
 
 /// The segments of a search that share a joined index.
 #[derive(Debug)]
-pub(super) struct Joined {
-    together: Arc<Together>,
+pub(super) struct JoinedParts {
+    shared: Arc<JoinedIndex>,
     /// Each segment with its position among the members.
-    segments: Vec<(usize, Indexed)>,
+    segments: Vec<(usize, ClusteredPart)>,
 }
 
 /// The strategy for finding the nearest matching rows in a joined index.
 #[derive(Debug)]
-enum Way {
+enum Strategy {
     /// Search a partial index of the matches.
-    Partial(Arc<Joint>),
+    Partial(Arc<JointIndex>),
     /// Score the code of each match, as there are few.
-    LookUp,
+    CodesByRow,
     /// Probe clusters through a cached slot filter.
     Slots(Arc<SlotFilter>),
     /// Probe clusters through a slot filter built for this search.
     Pick,
     /// Scan all codes of the clusters near the query.
-    LookThrough,
+    ProbeClusters,
 }
 
 /// A pending build of a partial index or slot filter over a filter's matches.
 #[derive(Debug)]
 pub(super) struct PartialBuild {
-    together: Arc<Together>,
+    shared: Arc<JoinedIndex>,
     masks: Masks,
     kind: BuildKind,
 }
@@ -89,11 +89,11 @@ enum BuildKind {
 }
 
 /// Returns the joined index that contains a segment, and the segment's position among its members.
-pub(in crate::namespace) fn together(
+pub(in crate::namespace) fn joined_index(
     reader: &SegmentReader,
     attribute: AttrId,
-) -> Option<(Arc<Together>, usize)> {
-    let found: Arc<Together> = reader
+) -> Option<(Arc<JoinedIndex>, usize)> {
+    let found: Arc<JoinedIndex> = reader
         .cache()
         .codes((reader.shortcuts(), attribute.0), || key(reader, attribute))?;
     let hash = reader.segment().index.hash;
@@ -102,14 +102,14 @@ pub(in crate::namespace) fn together(
 }
 
 /// Caches the joined codes of `segments` and releases their individual codes.
-pub(super) fn keep(joint: Joint, segments: &[SegmentReader], attribute: AttrId) {
+pub(super) fn keep(joint: JointIndex, segments: &[SegmentReader], attribute: AttrId) {
     // Each segment's key maps to the index and is charged an equal share.
     let n_bytes = joint.memory_bytes()
         + joint.memory_bytes() / PARTIAL_ONE_IN as u64
         + joint.memory_bytes() / SLOT_FILTERS_ONE_IN;
     let n_bytes = n_bytes / segments.len().max(1) as u64;
     let members = segments.iter().map(|reader| reader.segment().index.hash);
-    let together = Arc::new(Together {
+    let shared = Arc::new(JoinedIndex {
         joint,
         partial: PartialIndexes::default(),
         large: PartialIndexes::default(),
@@ -119,7 +119,7 @@ pub(super) fn keep(joint: Joint, segments: &[SegmentReader], attribute: AttrId) 
     for reader in segments {
         reader.release_codes(attribute);
         let cache = reader.cache();
-        cache.keep_codes(&key(reader, attribute), Arc::clone(&together), n_bytes);
+        cache.keep_codes(&key(reader, attribute), Arc::clone(&shared), n_bytes);
     }
 }
 
@@ -128,20 +128,20 @@ fn key(reader: &SegmentReader, attribute: AttrId) -> Arc<str> {
 }
 
 /// Removes the joined segments from `indexed` and groups them by joined index.
-pub(super) fn take(indexed: &mut Vec<Indexed>, attribute: AttrId) -> Vec<Joined> {
-    let mut joined: Vec<Joined> = Vec::new();
-    let mut apart: Vec<Indexed> = Vec::new();
+pub(super) fn take(indexed: &mut Vec<ClusteredPart>, attribute: AttrId) -> Vec<JoinedParts> {
+    let mut joined: Vec<JoinedParts> = Vec::new();
+    let mut apart: Vec<ClusteredPart> = Vec::new();
     for one in indexed.drain(..) {
-        let found = together(&one.part.reader, attribute);
-        let Some((together, place)) = found else {
+        let found = joined_index(&one.part.reader, attribute);
+        let Some((shared, place)) = found else {
             apart.push(one);
             continue;
         };
-        let is_same = |joined: &&mut Joined| Arc::ptr_eq(&joined.together, &together);
+        let is_same = |joined: &&mut JoinedParts| Arc::ptr_eq(&joined.shared, &shared);
         match joined.iter_mut().find(is_same) {
             Some(joined) => joined.segments.push((place, one)),
-            None => joined.push(Joined {
-                together,
+            None => joined.push(JoinedParts {
+                shared,
                 segments: vec![(place, one)],
             }),
         }
@@ -152,14 +152,14 @@ pub(super) fn take(indexed: &mut Vec<Indexed>, attribute: AttrId) -> Vec<Joined>
 
 /// Moves segments back to `indexed` if those that survived pruning hold few of the joined rows: their own clusters contain fewer
 /// rows that cannot match.
-pub(super) fn put_back(joined: &mut Vec<Joined>, indexed: &mut Vec<Indexed>) {
+pub(super) fn put_back(joined: &mut Vec<JoinedParts>, indexed: &mut Vec<ClusteredPart>) {
     const ONE_IN: usize = 4;
     joined.retain_mut(|joined| {
         let rows = joined.segments().map(|one| one.clusters.clusters.rows());
-        let are_few = ONE_IN * rows.sum::<usize>() < joined.together.joint.clusters().rows();
+        let are_few = ONE_IN * rows.sum::<usize>() < joined.shared.joint.clusters().rows();
         if are_few {
             let segments = joined.segments.drain(..);
-            indexed.extend(segments.map(|(_, one)| Indexed {
+            indexed.extend(segments.map(|(_, one)| ClusteredPart {
                 is_joined: true,
                 ..one
             }));
@@ -169,8 +169,11 @@ pub(super) fn put_back(joined: &mut Vec<Joined>, indexed: &mut Vec<Indexed>) {
 }
 
 /// Finds the nearest rows in joined segments. Errors: from the readers, naming the segment. Cancel safe.
-pub(super) async fn search(joined: Vec<Joined>, wanted: Wanted<'_>) -> Result<Vec<Scanned>> {
-    let joined = match <[Joined; 1]>::try_from(joined) {
+pub(super) async fn search(
+    joined: Vec<JoinedParts>,
+    wanted: NearestQuery<'_>,
+) -> Result<Vec<SegmentTop>> {
+    let joined = match <[JoinedParts; 1]>::try_from(joined) {
         Ok([only]) => return only.search(wanted).await,
         Err(several) => several,
     };
@@ -179,12 +182,12 @@ pub(super) async fn search(joined: Vec<Joined>, wanted: Wanted<'_>) -> Result<Ve
     Ok(found.into_iter().flatten().collect())
 }
 
-impl Joined {
-    pub(super) fn segments(&self) -> impl Iterator<Item = &Indexed> {
+impl JoinedParts {
+    pub(super) fn segments(&self) -> impl Iterator<Item = &ClusteredPart> {
         self.segments.iter().map(|(_, one)| one)
     }
 
-    async fn search(self, wanted: Wanted<'_>) -> Result<Vec<Scanned>> {
+    async fn search(self, wanted: NearestQuery<'_>) -> Result<Vec<SegmentTop>> {
         let Some((_, first)) = self.segments.first() else {
             return Ok(Vec::new());
         };
@@ -193,10 +196,10 @@ impl Joined {
         let missed = self.segments.iter();
         let missed = missed.map(|(_, one)| one.part.missed(wanted.attribute));
         let missed = missed.fold(1.0, f64::min);
-        let way = self.way(wanted, missed);
-        let (joint, matching) = match &way {
-            Way::Partial(index) => (&**index, index.clusters().rows()),
-            _ => (&self.together.joint, self.matching()),
+        let strategy = self.strategy(wanted, missed);
+        let (joint, matching) = match &strategy {
+            Strategy::Partial(index) => (&**index, index.clusters().rows()),
+            _ => (&self.shared.joint, self.matching()),
         };
         let clusters = joint.clusters();
         let near = clusters.clusters_near_matching(wanted.count, matching, missed);
@@ -206,23 +209,24 @@ impl Joined {
         let n_bytes = all / clusters.len().max(1) * near;
         let (compute, reader) = (Arc::clone(&first.part.compute), first.part.reader.clone());
         let search = joint.search(wanted.vector, wanted.count, matching, missed);
-        let is_short = match way {
-            Way::Partial(_) | Way::Slots(_) | Way::LookThrough => {
-                n_bytes as u64 <= LOOKED_THROUGH_BYTES
+        let is_short = match strategy {
+            Strategy::Partial(_) | Strategy::Slots(_) | Strategy::ProbeClusters => {
+                n_bytes as u64 <= INLINE_SCAN_BYTES
             }
-            Way::LookUp => matching <= ROWS_LOOKED_UP_MAX,
-            Way::Pick => false,
+            Strategy::CodesByRow => matching <= ROWS_LOOKED_UP_MAX,
+            Strategy::Pick => false,
         };
         let work = move || {
-            let joint = &self.together.joint;
-            let (found, n_bytes) = match way {
-                Way::Partial(index) => index.scan(search, Matching::All),
-                Way::Slots(filter) => joint.scan(search, Matching::Slots(&filter)),
-                Way::LookUp => self.look_up(search),
-                Way::Pick => {
-                    joint.scan(search, Matching::Slots(&slot_filter(joint, &self.masks())))
-                }
-                Way::LookThrough => self.look_through(search),
+            let joint = &self.shared.joint;
+            let (found, n_bytes) = match strategy {
+                Strategy::Partial(index) => index.scan(search, ScanFilter::All),
+                Strategy::Slots(filter) => joint.scan(search, ScanFilter::Slots(&filter)),
+                Strategy::CodesByRow => self.score_rows(search),
+                Strategy::Pick => joint.scan(
+                    search,
+                    ScanFilter::Slots(&slot_filter(joint, &self.masks())),
+                ),
+                Strategy::ProbeClusters => self.probe_clusters(search),
             };
             (self.of_segments(found), n_bytes, self.segments)
         };
@@ -230,59 +234,59 @@ impl Joined {
             .run_sized(if is_short { 0 } else { u64::MAX }, work)
             .await?;
         reader.count_codes(n_bytes as u64);
-        let segments: Vec<Indexed> = segments.into_iter().map(|(_, one)| one).collect();
+        let segments: Vec<ClusteredPart> = segments.into_iter().map(|(_, one)| one).collect();
         span.scope(pin!(rerank(&segments, found, wanted))).await
     }
 
     /// Chooses a search strategy. Schedules an index build for a filter that recurs often enough to amortize it.
-    fn way(&self, wanted: Wanted<'_>, missed: f64) -> Way {
-        let (clusters, matching) = (self.together.joint.clusters(), self.matching());
+    fn strategy(&self, wanted: NearestQuery<'_>, missed: f64) -> Strategy {
+        let (clusters, matching) = (self.shared.joint.clusters(), self.matching());
         let masks = LazyCell::new(|| self.masks());
         let is_narrow = matching <= clusters.rows() / PARTIAL_ONE_IN;
         if matching > 0 && is_narrow {
-            match self.together.partial.find(&masks, matching) {
-                Found::Index(index) => return Way::Partial(index),
-                Found::Due => self.note_build(BuildKind::Index),
-                Found::Nothing => {}
+            match self.shared.partial.find(&masks, matching) {
+                IndexLookup::Index(index) => return Strategy::Partial(index),
+                IndexLookup::Due => self.note_build(BuildKind::Index),
+                IndexLookup::Nothing => {}
             }
         }
         let near = clusters.clusters_near_matching(wanted.count, matching, missed);
         if matching <= wanted.count.max(ROWS_A_CLUSTER * near) {
-            return Way::LookUp;
+            return Strategy::CodesByRow;
         }
         if 4 * matching < 3 * clusters.rows() {
             match self
-                .together
+                .shared
                 .slot_filters
                 .find(&masks, matching / MARKED_A_ROW)
             {
-                Found::Index(filter) if is_narrow || !filter.is_correlated() => {
-                    return Way::Slots(filter);
+                IndexLookup::Index(filter) if is_narrow || !filter.is_correlated() => {
+                    return Strategy::Slots(filter);
                 }
-                Found::Index(filter) => {
+                IndexLookup::Index(filter) => {
                     let index = self.large_index(&masks, wanted.attribute);
-                    return index.map_or(Way::Slots(filter), Way::Partial);
+                    return index.map_or(Strategy::Slots(filter), Strategy::Partial);
                 }
-                Found::Due => self.note_build(BuildKind::SlotFilter),
-                Found::Nothing => {}
+                IndexLookup::Due => self.note_build(BuildKind::SlotFilter),
+                IndexLookup::Nothing => {}
             }
         }
         if matching <= clusters.rows() / PICKED_ONE_IN {
-            Way::Pick
+            Strategy::Pick
         } else {
-            Way::LookThrough
+            Strategy::ProbeClusters
         }
     }
 
     /// Finds the index of a broad filter that is correlated with the vectors. Queries far from its rows need many clusters, and
     /// only an index of these rows has measured how many.
-    fn large_index(&self, masks: &Masks, attribute: AttrId) -> Option<Arc<Joint>> {
-        match self.together.large.find(masks, self.matching()) {
-            Found::Index(index) => index.upgrade().or_else(|| {
-                self.together.large.evict(masks);
+    fn large_index(&self, masks: &Masks, attribute: AttrId) -> Option<Arc<JointIndex>> {
+        match self.shared.large.find(masks, self.matching()) {
+            IndexLookup::Index(index) => index.upgrade().or_else(|| {
+                self.shared.large.evict(masks);
                 None
             }),
-            Found::Due => {
+            IndexLookup::Due => {
                 let reader = &self.segments().next()?.part.reader;
                 let key = format!("{}/partial", key(reader, attribute));
                 self.note_build(BuildKind::LargeIndex(
@@ -291,14 +295,14 @@ impl Joined {
                 ));
                 None
             }
-            Found::Nothing => None,
+            IndexLookup::Nothing => None,
         }
     }
 
     fn note_build(&self, kind: BuildKind) {
         if let Some((_, first)) = self.segments.first() {
-            first.part.often.note(Work::Build(PartialBuild {
-                together: Arc::clone(&self.together),
+            first.part.warmup.note(WarmupJob::Build(PartialBuild {
+                shared: Arc::clone(&self.shared),
                 masks: self.masks(),
                 kind,
             }));
@@ -311,9 +315,9 @@ impl Joined {
     }
 
     /// Probes the clusters near the query. Also returns the bytes of codes scanned.
-    fn look_through(&self, search: Search) -> (Vec<Candidate>, usize) {
-        let joint = &self.together.joint;
-        let mut live = vec![None; self.together.members.len()];
+    fn probe_clusters(&self, search: Search) -> (Vec<Candidate>, usize) {
+        let joint = &self.shared.joint;
+        let mut live = vec![None; self.shared.members.len()];
         for (member, one) in &self.segments {
             live[*member] = Some(&*one.part.live);
         }
@@ -322,12 +326,12 @@ impl Joined {
             live[member].is_some_and(|live| live.contains(row as usize))
         };
         // Comparing total row counts is not enough: some rows may have no vector.
-        let is_whole = |(_, one): &(usize, Indexed)| one.matching == one.part.live.len();
+        let is_whole = |(_, one): &(usize, ClusteredPart)| one.matching == one.part.live.len();
         let all = self.segments.len() == live.len() && self.segments.iter().all(is_whole);
         let matches = if all {
-            Matching::All
+            ScanFilter::All
         } else {
-            Matching::Rows(&matches)
+            ScanFilter::Rows(&matches)
         };
         joint.scan(search, matches)
     }
@@ -341,12 +345,12 @@ impl Joined {
     }
 
     /// Scores the code of each matching row.
-    fn look_up(&self, mut search: Search) -> (Vec<Candidate>, usize) {
-        let joint = &self.together.joint;
-        let mut places: Vec<Place> = places(joint, &self.masks()).collect();
+    fn score_rows(&self, mut search: Search) -> (Vec<Candidate>, usize) {
+        let joint = &self.shared.joint;
+        let mut places: Vec<RowSlot> = places(joint, &self.masks()).collect();
         let n_bytes = places.len() * joint.clusters().row_bytes();
         joint.clusters().by_cluster(&mut places, |cluster, places| {
-            search.look_at(0, cluster, places, joint.bytes(cluster).codes);
+            search.score_rows(0, cluster, places, joint.bytes(cluster).codes);
         });
         (search.finish(), n_bytes)
     }
@@ -354,7 +358,7 @@ impl Joined {
     /// Maps candidates from joined row numbers to segment and row.
     fn of_segments(&self, found: Vec<Candidate>) -> Vec<Candidate> {
         let found = found.into_iter().filter_map(|found| {
-            let (member, row) = self.together.joint.row(found.row);
+            let (member, row) = self.shared.joint.row(found.row);
             let index = self
                 .segments
                 .iter()
@@ -374,7 +378,7 @@ impl PartialBuild {
     pub(super) async fn run(self, compute: &ComputePool) -> Result<()> {
         let make = move || {
             let (
-                Together {
+                JoinedIndex {
                     joint,
                     partial,
                     large,
@@ -382,7 +386,7 @@ impl PartialBuild {
                     ..
                 },
                 masks,
-            ) = (&*self.together, &self.masks);
+            ) = (&*self.shared, &self.masks);
             match self.kind {
                 BuildKind::Index => {
                     let index = partial_index(joint, places(joint, masks).collect());
@@ -396,7 +400,7 @@ impl PartialBuild {
                 }
                 BuildKind::LargeIndex(cache, key) => {
                     cache.evict_codes(&key, |_| false);
-                    let places: Vec<Place> = places(joint, masks).collect();
+                    let places: Vec<RowSlot> = places(joint, masks).collect();
                     let row_bytes = joint.memory_bytes() / joint.clusters().rows() as u64;
                     // The build holds two copies of the codes.
                     if 2 * row_bytes * places.len() as u64 <= cache.spare_bytes() {
@@ -424,7 +428,7 @@ impl PartialBuild {
 }
 
 /// The index positions of the rows in `masks`.
-fn places(joint: &Joint, masks: &Masks) -> impl Iterator<Item = Place> {
+fn places(joint: &JointIndex, masks: &Masks) -> impl Iterator<Item = RowSlot> {
     masks.iter().flat_map(|(member, mask)| {
         // A segment's row count fits in a u32.
         let numbers = mask.iter().map(|row| joint.number(*member, row as u32));
@@ -432,12 +436,12 @@ fn places(joint: &Joint, masks: &Masks) -> impl Iterator<Item = Place> {
     })
 }
 
-fn partial_index(joint: &Joint, mut places: Vec<Place>) -> Joint {
+fn partial_index(joint: &JointIndex, mut places: Vec<RowSlot>) -> JointIndex {
     let index = joint.partial(&mut places);
     index.arrays().for_each(use_huge_pages);
     index
 }
 
-fn slot_filter(joint: &Joint, masks: &Masks) -> SlotFilter {
+fn slot_filter(joint: &JointIndex, masks: &Masks) -> SlotFilter {
     SlotFilter::new(joint.clusters(), places(joint, masks))
 }

@@ -3,9 +3,9 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use super::joined::{self, Joined};
-use super::near::Indexed;
-use super::often::Work;
+use super::joined::{self, JoinedParts};
+use super::near::ClusteredPart;
+use super::warmup::WarmupJob;
 use crate::error::Result;
 use crate::format::joined::{JoinedClusters, MEMBERS_BYTES};
 use crate::format::segment::VectorClusters;
@@ -15,7 +15,7 @@ use crate::runtime::allocator::use_huge_pages;
 use crate::segment::{ResidentCodes, SegmentReader};
 use crate::store::{Bucket, GetOutcome};
 use crate::types::{AttrId, NamespaceId};
-use crate::vector::ivf::{Assignment, ClusterBytes, Clusters, Joint, Source};
+use crate::vector::ivf::{Assignment, ClusterBytes, Clusters, JointIndex, Source};
 use crate::vector::rabitq::Space;
 
 /// Maximum ratio of joined to unjoined rows at which the index is rebuilt, which takes seconds. Until then, new segments are
@@ -33,26 +33,26 @@ pub(super) struct Group {
 }
 
 /// Schedules a join once all unjoined segments of a group are hot. Segments that are already joined are included.
-pub(super) fn note(apart: &[Indexed], joined: &[Joined], attribute: AttrId) {
-    let is_joinable = |a: &Indexed, b: &Indexed| {
+pub(super) fn note(apart: &[ClusteredPart], joined: &[JoinedParts], attribute: AttrId) {
+    let is_joinable = |a: &ClusteredPart, b: &ClusteredPart| {
         let (a, b) = (&a.clusters, &b.clusters);
         a.space.is_parallel(&b.space) && a.clusters.bits() == b.clusters.bits()
     };
-    let mut groups: Vec<Vec<&Indexed>> = Vec::new();
+    let mut groups: Vec<Vec<&ClusteredPart>> = Vec::new();
     for one in apart {
         match groups.iter_mut().find(|group| is_joinable(group[0], one)) {
             Some(group) => group.push(one),
             None => groups.push(vec![one]),
         }
     }
-    let rows = |group: &[&Indexed]| -> usize {
+    let rows = |group: &[&ClusteredPart]| -> usize {
         let clusters = group.iter().map(|one| &one.clusters.clusters);
         clusters.map(|clusters| clusters.rows()).sum()
     };
     groups.retain(|group| group.iter().all(|one| one.codes.is_worth_joining()));
     for mut group in groups {
         let (first, new) = (group[0], rows(&group));
-        let known = joined.iter().flat_map(Joined::segments);
+        let known = joined.iter().flat_map(JoinedParts::segments);
         group.extend(known.filter(|one| is_joinable(first, one)));
         let is_due = is_due(group.len(), rows(&group), new);
         if is_due && first.codes.note_joining() {
@@ -64,7 +64,7 @@ pub(super) fn note(apart: &[Indexed], joined: &[Joined], attribute: AttrId) {
                 attribute,
                 segments,
             };
-            first.part.often.note(Work::Join(group));
+            first.part.warmup.note(WarmupJob::Join(group));
         }
     }
 }
@@ -75,13 +75,13 @@ fn is_due(segments: usize, rows: usize, new: usize) -> bool {
 }
 
 /// The codes of a segment, in memory.
-struct Held {
+struct ResidentSegment {
     rows: u32,
     clusters: Arc<VectorClusters>,
     codes: Arc<ResidentCodes>,
 }
 
-impl Source for Held {
+impl Source for ResidentSegment {
     fn space(&self) -> &Space {
         &self.clusters.space
     }
@@ -138,7 +138,7 @@ impl Group {
                 return Ok(());
             };
             members.push((reader.segment().index.hash, rows));
-            held.push(Held {
+            held.push(ResidentSegment {
                 rows,
                 clusters: Arc::clone(clusters),
                 codes,
@@ -158,7 +158,7 @@ impl Group {
             let are_all_known = known.as_ref().is_some_and(names_all);
             let assignment = known.and_then(|known| assignment(known, &members, space));
             let is_kept = are_all_known && assignment.is_some();
-            let joint = Joint::new(space, bits, &held, assignment.as_ref())?;
+            let joint = JointIndex::new(space, bits, &held, assignment.as_ref())?;
             joint.arrays().for_each(use_huge_pages);
             let found = (!is_kept).then(|| {
                 format::joined::encode(&JoinedClusters {
@@ -192,7 +192,7 @@ async fn known(bucket: &dyn Bucket, key: &str) -> Option<JoinedClusters> {
     match format::joined::decode(key, &bytes) {
         Ok(known) => Some(known),
         Err(error) => {
-            tracing::warn!(error = %error.chain(), "clusters of joined segments are found anew");
+            tracing::warn!(error = %error.chain(), "stored clusters of joined segments are unreadable, retraining");
             None
         }
     }

@@ -4,17 +4,17 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::error::{Error, ErrorKind, Result};
-use crate::lsm::state::Life;
+use crate::lsm::state::Lifecycle;
 use crate::lsm::{Segment, SegmentId};
 use crate::namespace::handle::{Namespace, View};
-use crate::query::reply::Degraded;
+use crate::query::reply::Degradation;
 
 /// Maximum times a read restarts on a newer state because an object is missing.
 pub(in crate::namespace) const RESTARTS_MAX: u32 = 2;
 
 /// The reason an object is missing.
 #[derive(Debug)]
-pub(in crate::namespace) enum Gone {
+pub(in crate::namespace) enum MissingObject {
     /// The newer state no longer references it: restart on this view.
     Replaced(Arc<View>),
     /// The newer state still references it: data is lost.
@@ -31,26 +31,26 @@ impl Namespace {
     ///
     /// Objects are created before any state references them and deleted only after none does, so a missing object that a later
     /// state references is lost. Errors: as `refresh`. Cancel safe.
-    pub(in crate::namespace) async fn gone(&self, error: Error) -> Result<Gone> {
+    pub(in crate::namespace) async fn gone(&self, error: Error) -> Result<MissingObject> {
         let newest = self.refresh().await?;
-        Ok(judge(error, &newest))
+        Ok(classify_missing(error, &newest))
     }
 }
 
 /// Like `Namespace::gone`, given a view that was read after the object was found missing.
-pub(in crate::namespace) fn judge(error: Error, newest: &Arc<View>) -> Gone {
+pub(in crate::namespace) fn classify_missing(error: Error, newest: &Arc<View>) -> MissingObject {
     // Dropping a namespace deletes all its objects, and the newest state reports the drop.
-    if newest.state.life != Life::Live {
-        return Gone::Replaced(Arc::clone(newest));
+    if newest.state.life != Lifecycle::Live {
+        return MissingObject::Replaced(Arc::clone(newest));
     }
     let object = error.details().iter().find(|(name, _)| *name == "object");
     let Some(object) = object.map(|(_, object)| object.clone()) else {
-        return Gone::Replaced(Arc::clone(newest));
+        return MissingObject::Replaced(Arc::clone(newest));
     };
     let mut segments = newest.state.segments.iter();
     let refers = |segment: &&Arc<Segment>| segment.objects().any(|file| file.path == object);
     let Some(segment) = segments.find(refers) else {
-        return Gone::Replaced(Arc::clone(newest));
+        return MissingObject::Replaced(Arc::clone(newest));
     };
     let lost = Error::corrupted(format!(
         "object `{object}` is missing: the state at {} refers to it",
@@ -60,7 +60,7 @@ pub(in crate::namespace) fn judge(error: Error, newest: &Arc<View>) -> Gone {
     .with_detail("expected", "the object")
     .with_detail("found", "none")
     .with_source(error);
-    Gone::Lost(of_segment(lost, segment))
+    MissingObject::Lost(of_segment(lost, segment))
 }
 
 /// Attaches the segment id to a corruption or missing-object error. Other errors pass through.
@@ -82,12 +82,12 @@ pub(in crate::namespace) fn segment_in(error: &Error, view: &View) -> Option<Seg
 }
 
 /// Describes the data missing from a response that skips the segments in `left_out`.
-pub(super) fn degraded(view: &View, left_out: &BTreeSet<SegmentId>) -> Option<Degraded> {
+pub(super) fn degraded(view: &View, left_out: &BTreeSet<SegmentId>) -> Option<Degradation> {
     let segments = view.state.segments.iter();
     let lost: Vec<&Arc<Segment>> = segments
         .filter(|segment| left_out.contains(&segment.id))
         .collect();
-    (!lost.is_empty()).then(|| Degraded {
+    (!lost.is_empty()).then(|| Degradation {
         segments: lost.iter().map(|segment| segment.id.to_string()).collect(),
         rows_missing: lost.iter().map(|segment| segment.live_rows()).sum(),
     })

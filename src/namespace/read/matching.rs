@@ -21,13 +21,13 @@ use crate::types::DocId;
 const SLACK: usize = 65_536;
 
 /// The smallest ids found so far, `most` of them.
-struct Smallest {
+struct SmallestIds {
     ids: Vec<DocId>,
     most: usize,
     more: bool,
 }
 
-impl Smallest {
+impl SmallestIds {
     fn extend(&mut self, ids: impl IntoIterator<Item = DocId>) {
         self.ids.extend(ids);
         if self.ids.len() > self.most.saturating_add(SLACK) {
@@ -54,13 +54,13 @@ impl Namespace {
     ) -> Result<(Vec<DocId>, bool)> {
         let live = self.live_rows(view).await?;
         let source = Source::of(view, live, &self.shared);
-        let mut found = Smallest {
+        let mut found = SmallestIds {
             ids: Vec::new(),
             most,
             more: false,
         };
         found.extend(in_tail(&source, filter).await?);
-        let (parts, _) = scan::divided(&source, Some(filter));
+        let (parts, _) = scan::prune_segments(&source, Some(filter));
         let reads = parts
             .into_iter()
             .map(|(part, verdict)| in_segment(part, filter, verdict));
@@ -118,13 +118,13 @@ async fn in_part(mut part: Part, filter: &BoundFilter, verdict: Verdict) -> Resu
 
 #[cfg(test)]
 mod tests {
-    use super::{SLACK, Smallest};
+    use super::{SLACK, SmallestIds};
     use crate::types::DocId;
 
     #[test]
     fn smallest_ids_of_more_than_memory_takes_tell_that_there_are_more() {
         for (n_ids, more) in [(2, false), (3, true), (SLACK as u64 + 3, true)] {
-            let mut found = Smallest {
+            let mut found = SmallestIds {
                 ids: Vec::new(),
                 most: 2,
                 more: false,

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::fetch::{self, Fetched};
-use super::segment::Scanned;
-use super::source::{Place, Source};
+use super::fetch::{self, FetchedRows};
+use super::segment::SegmentTop;
+use super::source::{RowAddress, Source};
 use crate::error::Result;
 use crate::query::bind::BoundQuery;
 use crate::query::order::{BoundOrder, OrderBy, SortKey, cut};
@@ -16,22 +16,22 @@ use crate::vector::TopK;
 /// A result row: its address, id and distance.
 #[derive(Debug, Clone)]
 pub(super) struct Winner {
-    pub(super) place: Place,
+    pub(super) place: RowAddress,
     pub(super) id: DocId,
     pub(super) dist: Option<Dist>,
 }
 
 /// A row with its sort key, comparable across parts.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Ordered {
+pub(super) struct SortedRow {
     pub(super) key: SortKey,
-    pub(super) place: Place,
+    pub(super) place: RowAddress,
     pub(super) id: DocId,
     /// The group key for per-group limits; empty if there is no such limit.
     pub(super) alike: Box<[u8]>,
 }
 
-impl Ordered {
+impl SortedRow {
     pub(super) fn alike(&self) -> &[u8] {
         &self.alike
     }
@@ -39,27 +39,32 @@ impl Ordered {
 
 /// The winners in order, the first `offset` included.
 #[derive(Debug)]
-pub(super) enum Found {
+pub(super) enum Winners {
     /// Attributes are yet to be fetched.
     Ranked(Vec<Winner>),
     /// Attributes were fetched with the ids.
-    Whole(Vec<Winner>, Fetched),
+    Whole(Vec<Winner>, FetchedRows),
 }
 
 /// Merges sorted top-k lists. If more pages follow, also returns the sort key of this page's last row.
 pub(super) fn merge_ordered(
     query: &BoundQuery,
     order: &BoundOrder,
-    tail: Vec<Ordered>,
-    segments: Vec<Scanned>,
+    tail: Vec<SortedRow>,
+    segments: Vec<SegmentTop>,
 ) -> (Vec<Winner>, Option<Arc<[u8]>>) {
     let mut all = tail;
     for segment in segments {
-        if let Scanned::Ordered(more) = segment {
+        if let SegmentTop::Ordered(more) = segment {
             all.extend(more);
         }
     }
-    cut(&mut all, query.wanted(), order.per.as_ref(), Ordered::alike);
+    cut(
+        &mut all,
+        query.wanted(),
+        order.per.as_ref(),
+        SortedRow::alike,
+    );
     let by_score = matches!(order.by, OrderBy::Score(_));
     let score = |key: &SortKey| key.score().filter(|_| by_score).map(Dist::Score);
     let more_follow = query.paged && all.len() == query.wanted();
@@ -78,13 +83,13 @@ pub(super) fn merge_ordered(
 pub(super) async fn merge_nearest(
     source: &Source,
     query: &BoundQuery,
-    tail: TopK<(DocId, Place), f64>,
-    segments: Vec<Scanned>,
-) -> Result<Found> {
+    tail: TopK<(DocId, RowAddress), f64>,
+    segments: Vec<SegmentTop>,
+) -> Result<Winners> {
     let tail = tail.into_sorted();
     let mut candidates: Vec<(f64, usize, u32)> = Vec::new();
     for segment in segments {
-        if let Scanned::Nearest { number, best, .. } = segment {
+        if let SegmentTop::Nearest { number, best, .. } = segment {
             // Adding zero turns -0.0 into 0.0.
             candidates.extend(
                 best.into_iter()
@@ -103,12 +108,13 @@ pub(super) async fn merge_nearest(
     };
     let resident = attrs.is_empty().then(|| resident_ids(source, &candidates));
     let (ids, fetched) = match resident.flatten() {
-        Some(ids) => (ids, Fetched::default()),
+        Some(ids) => (ids, FetchedRows::default()),
         None => Box::pin(fetch_ids(source, &candidates, &attrs)).await?,
     };
     let (mut best, of_segments) = (tail, candidates.into_iter().zip(ids));
     best.extend(
-        of_segments.map(|((dist, segment, row), id)| (dist, (id, Place::Segment { segment, row }))),
+        of_segments
+            .map(|((dist, segment, row), id)| (dist, (id, RowAddress::Segment { segment, row }))),
     );
     best.sort_unstable_by(|a, b| a.0.total_cmp(&b.0).then_with(|| a.1.cmp(&b.1)));
     let winners = best.into_iter().take(query.wanted());
@@ -118,8 +124,8 @@ pub(super) async fn merge_nearest(
         dist: Some(Dist::Distance(dist)),
     });
     Ok(match whole {
-        true => Found::Whole(winners.collect(), fetched),
-        false => Found::Ranked(winners.collect()),
+        true => Winners::Whole(winners.collect(), fetched),
+        false => Winners::Ranked(winners.collect()),
     })
 }
 
@@ -140,7 +146,7 @@ async fn fetch_ids(
     source: &Source,
     candidates: &[(f64, usize, u32)],
     attrs: &[AttrId],
-) -> Result<(Vec<DocId>, Fetched)> {
+) -> Result<(Vec<DocId>, FetchedRows)> {
     let mut rows: BTreeMap<usize, Vec<u32>> = BTreeMap::new();
     for (_, segment, row) in candidates {
         rows.entry(*segment).or_default().push(*row);
@@ -155,7 +161,7 @@ async fn fetch_ids(
 /// The distance of the `wanted`-th nearest row; `None` if there are fewer rows.
 fn farthest(
     wanted: usize,
-    tail: &[(f64, (DocId, Place))],
+    tail: &[(f64, (DocId, RowAddress))],
     candidates: &[(f64, usize, u32)],
 ) -> Option<f64> {
     let last = wanted.checked_sub(1)?;

@@ -2,7 +2,7 @@
 //!
 //! Owns: searching the tail and segments together, and the coverage a response reports. Must not know: HTTP, how commits work.
 //! Read `ask` below first, then `scan.rs`, `tail.rs`, `segment.rs`, `merge.rs`, `fetch.rs`. `text.rs` and `by_text.rs` handle
-//! text scores, `totals.rs` aggregates, `matching.rs` writes by filter, `lost.rs` unreadable objects, `plan.rs` plan
+//! text scores, `totals.rs` aggregates, `matching.rs` writes by filter, `lost.rs` unreadable objects, `explain_plan.rs` plan
 //! descriptions, `recall.rs` recall measurement, `past.rs` historical states.
 //!
 //! Rare branches are boxed: a future is as large as its largest branch, and every query moves it several times.
@@ -10,7 +10,8 @@
 mod by_text;
 mod choose;
 mod exact;
-mod explain;
+mod explain_plan;
+mod explain_rows;
 mod fetch;
 mod floor;
 mod joined;
@@ -19,10 +20,8 @@ mod lost;
 mod matching;
 mod merge;
 mod near;
-mod often;
 mod partial;
 mod past;
-mod plan;
 mod probe;
 mod question;
 mod recall;
@@ -37,6 +36,7 @@ mod tests;
 mod text;
 mod totals;
 mod unread;
+mod warmup;
 
 use std::collections::BTreeSet;
 use std::pin::pin;
@@ -48,25 +48,25 @@ use super::ahead::while_proving;
 use super::handle::{Namespace, View};
 use crate::error::{Error, ErrorKind, Result};
 use crate::lsm::SegmentId;
-use crate::lsm::state::Life;
+use crate::lsm::state::Lifecycle;
 use crate::query;
 use crate::query::cursor::Cursor;
-use crate::query::reply::{Answers, Coverage, Found};
-use crate::query::request::{Consistency, Questions};
+use crate::query::reply::{Coverage, QueryResponse, SubqueryResult};
+use crate::query::request::{Consistency, QueryRequest};
 use crate::store::StoreKind;
 use crate::telemetry::Span;
 
 pub(in crate::namespace) use floor::RecallFloor;
 #[cfg(test)]
-pub(in crate::namespace) use joined::together;
+pub(in crate::namespace) use joined::joined_index;
 pub(in crate::namespace) use lost::{
-    Gone, RESTARTS_MAX, is_missing, judge, of_segment, segment_in,
+    MissingObject, RESTARTS_MAX, classify_missing, is_missing, of_segment, segment_in,
 };
 pub(in crate::namespace) use past::PastViews;
 pub(crate) use probe::Probe;
-use question::Bound;
+use question::BoundSubquery;
 pub(in crate::namespace) use sample::RecallSample;
-use scan::{Answered, Looked};
+use scan::{ScanStats, SubqueryOutput};
 use source::Source;
 
 /// Subqueries of a request that run concurrently. Bounds memory, as each scans segments.
@@ -81,17 +81,20 @@ pub(crate) enum Answer<T> {
 
 /// An attempt at a request, with the segments it skips.
 #[derive(Clone, Copy)]
-struct Asked<'a> {
-    request: &'a Questions,
+struct QueryAttempt<'a> {
+    request: &'a QueryRequest,
     left_out: &'a BTreeSet<SegmentId>,
 }
 
 /// The result of a speculative query: valid only if its view proves current.
-pub(crate) type Early = Result<Answer<Answers>>;
+pub(crate) type SpeculativeResult = Result<Answer<QueryResponse>>;
 
 impl Namespace {
     /// Runs all subqueries of a request on one state, at the requested consistency. Errors and cancel safety: as `ask_of`.
-    pub(crate) async fn ask(self: &Arc<Self>, request: &Questions) -> Result<Answer<Answers>> {
+    pub(crate) async fn ask(
+        self: &Arc<Self>,
+        request: &QueryRequest,
+    ) -> Result<Answer<QueryResponse>> {
         let (view, early) = match self.shared.bucket.kind() {
             StoreKind::Http => Box::pin(self.ask_while_proving(request)).await?,
             // These stores respond too quickly for speculation to pay off.
@@ -105,8 +108,8 @@ impl Namespace {
     /// Gets a sufficiently fresh view while speculatively querying the cached one. The result is kept if the views are the same.
     async fn ask_while_proving(
         self: &Arc<Self>,
-        request: &Questions,
-    ) -> Result<(Arc<View>, Option<Early>)> {
+        request: &QueryRequest,
+    ) -> Result<(Arc<View>, Option<SpeculativeResult>)> {
         let guess = self.view();
         let is_guess = |view: &Arc<View>| view.seq == guess.seq;
         let early = pin!(self.ask_early(request, &guess));
@@ -118,12 +121,15 @@ impl Namespace {
     /// Runs a request speculatively on an unverified view; `None` for `as_of` requests.
     pub(crate) async fn ask_early(
         self: &Arc<Self>,
-        request: &Questions,
+        request: &QueryRequest,
         guess: &Arc<View>,
-    ) -> Option<Early> {
+    ) -> Option<SpeculativeResult> {
         let left_out = &BTreeSet::new();
         match request.as_of {
-            None => Some(self.ask_view(Asked { request, left_out }, guess).await),
+            None => Some(
+                self.ask_view(QueryAttempt { request, left_out }, guess)
+                    .await,
+            ),
             Some(_) => None,
         }
     }
@@ -135,10 +141,10 @@ impl Namespace {
     /// degraded results.
     pub(crate) async fn ask_of(
         self: &Arc<Self>,
-        request: &Questions,
+        request: &QueryRequest,
         mut view: Arc<View>,
-        mut early: Option<Early>,
-    ) -> Result<Answer<Answers>> {
+        mut early: Option<SpeculativeResult>,
+    ) -> Result<Answer<QueryResponse>> {
         self.touch();
         self.consider_index_build(&view);
         view.note_read();
@@ -150,7 +156,7 @@ impl Namespace {
         // Segments that a degraded query skips. Each iteration restarts or skips one more.
         let mut left_out = BTreeSet::new();
         loop {
-            let asked = Asked {
+            let asked = QueryAttempt {
                 request,
                 left_out: &left_out,
             };
@@ -168,18 +174,18 @@ impl Namespace {
                     let text = error.message().to_owned();
                     let last = error.duplicate();
                     match Box::pin(self.gone(error)).await? {
-                        Gone::Lost(damage) => damage,
-                        Gone::Replaced(newest) if request.as_of.is_some() => {
+                        MissingObject::Lost(damage) => damage,
+                        MissingObject::Replaced(newest) if request.as_of.is_some() => {
                             return Err(past::not_retained(&self.name, view.seq, newest.seq));
                         }
-                        Gone::Replaced(_) if restarts == RESTARTS_MAX => return Err(last),
-                        Gone::Replaced(newest) => {
+                        MissingObject::Replaced(_) if restarts == RESTARTS_MAX => return Err(last),
+                        MissingObject::Replaced(newest) => {
                             restarts += 1;
                             view = newest;
                             tracing::info!(
                                 namespace = %self.name,
                                 error = text,
-                                "an object that a query reads is gone, it starts over on a newer state"
+                                "object is missing, restarting query on a newer state"
                             );
                             continue;
                         }
@@ -200,10 +206,10 @@ impl Namespace {
     /// Runs a request on one view.
     async fn ask_view(
         self: &Arc<Self>,
-        asked: Asked<'_>,
+        asked: QueryAttempt<'_>,
         view: &Arc<View>,
-    ) -> Result<Answer<Answers>> {
-        if view.state.life != Life::Live {
+    ) -> Result<Answer<QueryResponse>> {
+        if view.state.life != Lifecycle::Live {
             return Ok(Answer::Dropped);
         }
         let began_ms = self.shared.clock.monotonic_ms();
@@ -225,15 +231,13 @@ impl Namespace {
             .with_plan(asked.request.plan)
             .with_target_recall(asked.request.target_recall)
             .with_explanations(asked.request.explain_rows);
-        let Answered {
-            found,
-            next,
-            looked,
-        } = match asked.request.explain {
-            true => Answered {
-                found: vec![Box::pin(plan::of(&source, view.seq, asked.request, &bound)).await?],
+        let SubqueryOutput { found, next, stats } = match asked.request.explain {
+            true => SubqueryOutput {
+                found: vec![
+                    Box::pin(explain_plan::of(&source, view.seq, asked.request, &bound)).await?,
+                ],
                 next: None,
-                looked: Looked::default(),
+                stats: ScanStats::default(),
             },
             false => self.answer_all(&source, asked.request, bound).await?,
         };
@@ -249,7 +253,7 @@ impl Namespace {
         if self.note_unread(&source) {
             self.shared.metrics.damage.unindexed_queries_total.inc();
         }
-        self.work_for_searches(&source);
+        self.spawn_warmup(&source);
         if degraded.is_some() {
             self.shared.metrics.damage.degraded_queries_total.inc();
         }
@@ -259,14 +263,14 @@ impl Namespace {
             rows_total: source.live_rows(),
             unindexed_rows: view.tail.live_rows,
             bytes_total: source.live_bytes(),
-            segments_searched: looked.segments_searched,
+            segments_searched: stats.segments_searched,
             // Skipped segments are reported separately.
-            segments_pruned: looked.segments_pruned.saturating_sub(n_left_out),
+            segments_pruned: stats.segments_pruned.saturating_sub(n_left_out),
             execution_us: elapsed_ms * 1_000,
             // Costs are filled in when the request completes.
             ..Coverage::default()
         };
-        Ok(Answer::Is(Answers {
+        Ok(Answer::Is(QueryResponse {
             found,
             coverage,
             degraded,
@@ -288,28 +292,29 @@ impl Namespace {
     async fn answer_all(
         &self,
         source: &Source,
-        request: &Questions,
-        bound: Vec<Bound>,
-    ) -> Result<Answered<Vec<Found>>> {
-        let answers: Vec<Answered<Found>> = match <[Bound; 1]>::try_from(bound) {
-            Ok([only]) => vec![self.answer(source, only).await?],
-            Err(several) => {
-                let answers: Vec<_> = several
-                    .into_iter()
-                    .map(|bound| self.answer(source, bound))
-                    .collect();
-                stream::iter(answers)
-                    .buffered(QUESTIONS_AT_ONCE)
-                    .try_collect()
-                    .await?
-            }
-        };
-        let mut looked = Looked::default();
+        request: &QueryRequest,
+        bound: Vec<BoundSubquery>,
+    ) -> Result<SubqueryOutput<Vec<SubqueryResult>>> {
+        let answers: Vec<SubqueryOutput<SubqueryResult>> =
+            match <[BoundSubquery; 1]>::try_from(bound) {
+                Ok([only]) => vec![self.answer(source, only).await?],
+                Err(several) => {
+                    let answers: Vec<_> = several
+                        .into_iter()
+                        .map(|bound| self.answer(source, bound))
+                        .collect();
+                    stream::iter(answers)
+                        .buffered(QUESTIONS_AT_ONCE)
+                        .try_collect()
+                        .await?
+                }
+            };
+        let mut stats = ScanStats::default();
         let mut found = Vec::with_capacity(answers.len());
         let mut next = None;
         for (at, mut one) in answers.into_iter().enumerate() {
             if request.explain_rows {
-                Box::pin(explain::complete(
+                Box::pin(explain_rows::complete(
                     source,
                     at,
                     &request.asks[at],
@@ -318,42 +323,44 @@ impl Namespace {
                 .await?;
             }
             found.push(one.found);
-            looked.add(one.looked);
+            stats.add(one.stats);
             // At most one cursor: only single-query requests are paginated.
             next = next.or(one.next);
         }
         if let Some(fuse) = request.fuse.clone() {
-            let lists = found.into_iter().map(Found::into_rows).collect();
+            let lists = found.into_iter().map(SubqueryResult::into_rows).collect();
             let rows = source.compute.run(move || query::fuse::fuse(lists, &fuse));
-            found = vec![Found::Rows(rows.await?)];
+            found = vec![SubqueryResult::Rows(rows.await?)];
         }
-        Ok(Answered {
-            found,
-            next,
-            looked,
-        })
+        Ok(SubqueryOutput { found, next, stats })
     }
 
     /// Runs one subquery.
-    async fn answer(&self, source: &Source, bound: Bound) -> Result<Answered<Found>> {
+    async fn answer(
+        &self,
+        source: &Source,
+        bound: BoundSubquery,
+    ) -> Result<SubqueryOutput<SubqueryResult>> {
         let (span, began_us) = (Span::child("search"), self.shared.clock.monotonic_us());
         let kind = bound.kind();
         let answered = match bound {
-            Bound::Rows(query) => {
+            BoundSubquery::Rows(query) => {
                 let answered = span.scope(pin!(scan::run(source, &query))).await?;
-                if answered.looked.by_codes {
+                if answered.stats.by_codes {
                     self.sample_recall(source, &query, &answered.found);
                 }
-                answered.map(Found::Rows)
+                answered.map(SubqueryResult::Rows)
             }
-            Bound::Totals(plan) => span.scope(Box::pin(totals::run(source, &plan))).await?,
-            Bound::Recall(asked) => span.scope(Box::pin(recall::run(source, &asked))).await?,
+            BoundSubquery::Totals(plan) => span.scope(Box::pin(totals::run(source, &plan))).await?,
+            BoundSubquery::Recall(asked) => {
+                span.scope(Box::pin(recall::run(source, &asked))).await?
+            }
         };
         span.text("elacsym.kind", kind)
-            .number("elacsym.segments", answered.looked.segments_searched);
+            .number("elacsym.segments", answered.stats.segments_searched);
         let seconds = self.shared.clock.seconds_since(began_us);
         let metrics = &self.shared.metrics.query;
-        metrics.observe(kind, seconds, answered.looked.scanned_rows);
+        metrics.observe(kind, seconds, answered.stats.scanned_rows);
         Ok(answered)
     }
 

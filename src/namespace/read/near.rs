@@ -12,9 +12,9 @@ use super::exact::{ROWS_LOOKED_UP_MAX, compare_part, rerank};
 use super::joined;
 use super::joining;
 use super::lost::of_segment;
-use super::often::{Index, Work};
-use super::segment::{self, Scanned};
+use super::segment::{self, SegmentTop};
 use super::source::Part;
+use super::warmup::{Index, WarmupJob};
 use crate::error::Result;
 use crate::filter::Verdict;
 use crate::format::segment::VectorClusters;
@@ -23,18 +23,20 @@ use crate::query::bind::BoundQuery;
 use crate::segment::{ClusterCodes, Codes, ResidentCodes};
 use crate::telemetry::Span;
 use crate::types::{AttrId, DistanceMetric};
-use crate::vector::ivf::{ClusterBytes, Clusters, Near, Place, Search, Searched, deviations};
+use crate::vector::ivf::{
+    ClusterBytes, ClusterProbe, Clusters, RowSlot, Search, SearchTarget, deviations,
+};
 use crate::vector::rabitq::CodeQuery;
 
 /// Maximum bytes of codes scanned on the calling task: about 150 microseconds, little more than two thread switches.
-pub(super) const LOOKED_THROUGH_BYTES: u64 = 2 << 20;
+pub(super) const INLINE_SCAN_BYTES: u64 = 2 << 20;
 
 /// Maximum bytes of codes fetched and held at a time, however many clusters a query probes.
 const CODES_AT_ONCE_BYTES: u64 = 16 << 20;
 
 /// A nearest-neighbour search: attribute, metric, query vector, k.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Wanted<'a> {
+pub(super) struct NearestQuery<'a> {
     pub(super) attribute: AttrId,
     pub(super) metric: DistanceMetric,
     pub(super) vector: &'a [f32],
@@ -45,7 +47,7 @@ pub(super) struct Wanted<'a> {
 
 /// A segment whose matching rows are to be searched by their codes.
 #[derive(Debug, Clone)]
-pub(super) struct Indexed {
+pub(super) struct ClusteredPart {
     pub(super) part: Part,
     pub(super) clusters: Arc<VectorClusters>,
     /// The segment's codes, if fully resident.
@@ -55,9 +57,9 @@ pub(super) struct Indexed {
     pub(super) is_joined: bool,
 }
 
-impl Indexed {
-    fn way(&self, wanted: Wanted<'_>) -> Way {
-        way(&self.clusters, self.matching, wanted.count)
+impl ClusteredPart {
+    fn strategy(&self, wanted: NearestQuery<'_>) -> Strategy {
+        strategy(&self.clusters, self.matching, wanted.count)
     }
 }
 
@@ -65,14 +67,14 @@ impl Indexed {
 pub(super) async fn scan(
     parts: Vec<(Part, Verdict)>,
     query: &BoundQuery,
-    wanted: Wanted<'_>,
-) -> Result<Vec<Scanned>> {
+    wanted: NearestQuery<'_>,
+) -> Result<Vec<SegmentTop>> {
     let (mut indexed, mut compared) = (Vec::with_capacity(parts.len()), Vec::new());
     for (part, clusters) in open_all(parts, query, wanted).await? {
         let matching = part.live.count();
         match clusters {
             None => compared.push(part),
-            Some(clusters) => indexed.push(Indexed {
+            Some(clusters) => indexed.push(ClusteredPart {
                 codes: part.reader.resident_codes(wanted.attribute),
                 part,
                 clusters,
@@ -97,19 +99,20 @@ pub(super) async fn scan(
 
 /// Searches segments that are not joined: by their own codes, or by comparing all vectors.
 async fn search_apart(
-    indexed: Vec<Indexed>,
+    indexed: Vec<ClusteredPart>,
     mut compared: Vec<Part>,
-    wanted: Wanted<'_>,
-) -> Result<Vec<Scanned>> {
+    wanted: NearestQuery<'_>,
+) -> Result<Vec<SegmentTop>> {
     // Joined codes beat an exact scan however few rows match; per-segment codes do not.
-    let is_compared = |one: &Indexed| one.way(wanted) == Way::Compare;
-    let (few, indexed): (Vec<Indexed>, Vec<Indexed>) = indexed.into_iter().partition(is_compared);
+    let is_compared = |one: &ClusteredPart| one.strategy(wanted) == Strategy::ExactScan;
+    let (few, indexed): (Vec<ClusteredPart>, Vec<ClusteredPart>) =
+        indexed.into_iter().partition(is_compared);
     compared.extend(few.into_iter().map(|one| one.part));
     let compared =
         stream::iter(compared).map(|part| async move { compare_part(&part, wanted).await });
     let compared = compared
         .buffered(SEGMENTS_AT_ONCE)
-        .try_collect::<Vec<Scanned>>();
+        .try_collect::<Vec<SegmentTop>>();
     let (mut compared, found) =
         future::try_join(compared, search_readable(indexed, wanted)).await?;
     compared.extend(found);
@@ -118,23 +121,23 @@ async fn search_apart(
 
 /// The strategy for finding the nearest matching rows in a clustered segment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Way {
+pub(super) enum Strategy {
     /// Compare full vectors: so few rows match that codes would save nothing.
-    Compare,
+    ExactScan,
     /// Score the code of each matching row.
-    LookUp,
+    CodesByRow,
     /// Scan the codes of the clusters near the query.
-    LookThrough,
+    ProbeClusters,
 }
 
 /// Chooses the strategy for finding the `wanted` nearest of `matching` rows.
-pub(super) fn way(clusters: &VectorClusters, matching: usize, wanted: usize) -> Way {
+pub(super) fn strategy(clusters: &VectorClusters, matching: usize, wanted: usize) -> Strategy {
     let clusters = &clusters.clusters;
     let few = wanted.max(2 * clusters.len()).min(ROWS_LOOKED_UP_MAX);
     match clusters.is_few(matching, wanted) {
-        true if matching <= few => Way::Compare,
-        true => Way::LookUp,
-        false => Way::LookThrough,
+        true if matching <= few => Strategy::ExactScan,
+        true => Strategy::CodesByRow,
+        false => Strategy::ProbeClusters,
     }
 }
 
@@ -142,7 +145,7 @@ pub(super) fn way(clusters: &VectorClusters, matching: usize, wanted: usize) -> 
 async fn open_all(
     parts: Vec<(Part, Verdict)>,
     query: &BoundQuery,
-    wanted: Wanted<'_>,
+    wanted: NearestQuery<'_>,
 ) -> Result<Vec<(Part, Option<Arc<VectorClusters>>)>> {
     let (mut opened, mut cold) = (Vec::with_capacity(parts.len()), Vec::new());
     for (part, verdict) in parts {
@@ -173,7 +176,7 @@ async fn open(
     part: Part,
     verdict: Verdict,
     query: &BoundQuery,
-    wanted: Wanted<'_>,
+    wanted: NearestQuery<'_>,
 ) -> Result<(Part, Option<Arc<VectorClusters>>)> {
     let (segment, span) = (Arc::clone(part.reader.segment()), part.span());
     let opened = async {
@@ -191,10 +194,13 @@ async fn open(
 }
 
 /// Searches segments by their codes, falling back to an exact scan for a segment whose codes are unreadable.
-async fn search_readable(mut indexed: Vec<Indexed>, wanted: Wanted<'_>) -> Result<Vec<Scanned>> {
+async fn search_readable(
+    mut indexed: Vec<ClusteredPart>,
+    wanted: NearestQuery<'_>,
+) -> Result<Vec<SegmentTop>> {
     let mut found = Vec::new();
     while !indexed.is_empty() {
-        let all: Arc<[Indexed]> = indexed.into();
+        let all: Arc<[ClusteredPart]> = indexed.into();
         let span = Span::child("search.clusters");
         let error = match span
             .number("elacsym.segments", all.len())
@@ -207,7 +213,7 @@ async fn search_readable(mut indexed: Vec<Indexed>, wanted: Wanted<'_>) -> Resul
             }
             Err(error) => error,
         };
-        let is_of = |one: &&Indexed| {
+        let is_of = |one: &&ClusteredPart| {
             let path = one.part.reader.segment().index.path.as_str();
             error.detail("object") == Some(path)
         };
@@ -222,13 +228,16 @@ async fn search_readable(mut indexed: Vec<Indexed>, wanted: Wanted<'_>) -> Resul
     Ok(found)
 }
 
-async fn search(indexed: &Arc<[Indexed]>, wanted: Wanted<'_>) -> Result<Vec<Scanned>> {
+async fn search(
+    indexed: &Arc<[ClusteredPart]>,
+    wanted: NearestQuery<'_>,
+) -> Result<Vec<SegmentTop>> {
     let clusters = indexed.iter().map(|one| &*one.clusters.clusters);
     let vector = Clusters::query(clusters, wanted.vector);
     let searched = indexed.iter().map(|one| {
         let missed = one.part.missed(wanted.attribute);
         let query = CodeQuery::new(&one.clusters.space, &vector);
-        Searched {
+        SearchTarget {
             clusters: Arc::clone(&one.clusters.clusters),
             query: Arc::new(query.with_deviations(deviations(missed))),
             matching: one.matching,
@@ -239,8 +248,8 @@ async fn search(indexed: &Arc<[Indexed]>, wanted: Wanted<'_>) -> Result<Vec<Scan
     // Bytes of codes read per segment.
     let mut read = vec![0; indexed.len()];
     for (index, one) in (0..).zip(indexed.iter()) {
-        if one.way(wanted) == Way::LookUp {
-            read[index as usize] = look_up(&mut search, index, one, wanted.attribute)
+        if one.strategy(wanted) == Strategy::CodesByRow {
+            read[index as usize] = score_rows(&mut search, index, one, wanted.attribute)
                 .await
                 .map_err(|error| of_segment(error, one.part.reader.segment()))?;
         }
@@ -259,7 +268,7 @@ async fn search(indexed: &Arc<[Indexed]>, wanted: Wanted<'_>) -> Result<Vec<Scan
         let (mut near, mut sizes) = (&near[..], &sizes[..]);
         while !near.is_empty() {
             let (next, later) = near.split_at(at_once(sizes));
-            search = look_through(indexed, search, next).await?;
+            search = probe_clusters(indexed, search, next).await?;
             (near, sizes) = (later, &sizes[next.len()..]);
         }
     }
@@ -268,7 +277,7 @@ async fn search(indexed: &Arc<[Indexed]>, wanted: Wanted<'_>) -> Result<Vec<Scan
 }
 
 /// Records the bytes of codes read per segment, and schedules hot segments for loading.
-fn note_read(indexed: &[Indexed], read: &[u64], attribute: AttrId) {
+fn note_read(indexed: &[ClusteredPart], read: &[u64], attribute: AttrId) {
     for (one, n_bytes) in indexed.iter().zip(read) {
         let (part, clusters) = (&one.part, &one.clusters);
         if one.codes.is_whole() {
@@ -276,23 +285,23 @@ fn note_read(indexed: &[Indexed], read: &[u64], attribute: AttrId) {
             one.codes.note_searched(*n_bytes);
         } else if !one.is_joined && one.codes.note_fetched(*n_bytes, clusters) {
             let index = Index::new(&part.reader, attribute, clusters);
-            part.often.note(Work::Load(index));
+            part.warmup.note(WarmupJob::Load(index));
         }
     }
 }
 
 /// Scores the code of each matching row of a segment. Returns the bytes of codes read.
-async fn look_up(
+async fn score_rows(
     search: &mut Search,
     index: u32,
-    indexed: &Indexed,
+    indexed: &ClusteredPart,
     attribute: AttrId,
 ) -> Result<u64> {
     let (reader, clusters) = (&indexed.part.reader, &indexed.clusters);
     let slots = reader.slots(attribute, clusters).await?;
     // A segment's row count fits in a u32.
     let rows = indexed.part.live.iter().map(|row| row as u32);
-    let mut places: Vec<Place> = rows.filter_map(|row| slots.place(row)).collect();
+    let mut places: Vec<RowSlot> = rows.filter_map(|row| slots.place(row)).collect();
     let mut members = Vec::new();
     clusters
         .clusters
@@ -317,7 +326,7 @@ async fn look_up(
             (places, rest) = rest.split_at(*count);
             let resident = indexed.codes.of(clusters, *cluster).map(|codes| codes.rows);
             let codes = resident.or(fetched.get(at).map(|codes| &codes[..]));
-            search.look_at(index, *cluster, places, codes.unwrap_or_default());
+            search.score_rows(index, *cluster, places, codes.unwrap_or_default());
         }
         // Reading resident codes never yields, and there may be a hundred thousand rows.
         tokio::task::yield_now().await;
@@ -340,15 +349,15 @@ fn length(range: &Range<u64>) -> u64 {
 }
 
 /// Probes the clusters in `near` that may still hold a nearer row.
-async fn look_through(
-    indexed: &Arc<[Indexed]>,
+async fn probe_clusters(
+    indexed: &Arc<[ClusteredPart]>,
     mut search: Search,
-    near: &[Near],
+    near: &[ClusterProbe],
 ) -> Result<Search> {
     let near = near.iter().filter(|near| search.may_improve(near));
-    let near: Vec<Near> = near.copied().collect();
-    let is_absent = |near: &&Near| !indexed[near.index as usize].codes.is_whole();
-    let absent: Vec<Near> = near.iter().filter(is_absent).copied().collect();
+    let near: Vec<ClusterProbe> = near.copied().collect();
+    let is_absent = |near: &&ClusterProbe| !indexed[near.index as usize].codes.is_whole();
+    let absent: Vec<ClusterProbe> = near.iter().filter(is_absent).copied().collect();
     let fetched = match absent.is_empty() {
         true => Vec::new(),
         false => fetch(indexed, &absent).await?,
@@ -373,20 +382,20 @@ async fn look_through(
                 ClusterBytes::prefetch(codes.scan);
             }
             if let Some(codes) = codes {
-                look_at(&mut search, &all[near.index as usize], near, *codes);
+                probe_cluster(&mut search, &all[near.index as usize], near, *codes);
             }
         }
         search
     };
     let compute = &indexed[0].part.compute;
-    match n_bytes <= LOOKED_THROUGH_BYTES {
+    match n_bytes <= INLINE_SCAN_BYTES {
         true => compute.run_sized(0, look).await,
         false => compute.run(look).await,
     }
 }
 
 /// Fetches the codes of clusters, in their order.
-async fn fetch(indexed: &[Indexed], near: &[Near]) -> Result<Vec<ClusterCodes>> {
+async fn fetch(indexed: &[ClusteredPart], near: &[ClusterProbe]) -> Result<Vec<ClusterCodes>> {
     let of_each = indexed.iter().enumerate().map(|(index, one)| async move {
         let clusters = near.iter().filter(|near| near.index as usize == index);
         let clusters: Vec<usize> = clusters.map(|near| near.cluster as usize).collect();
@@ -408,7 +417,12 @@ async fn fetch(indexed: &[Indexed], near: &[Near]) -> Result<Vec<ClusterCodes>> 
         .collect())
 }
 
-fn look_at(search: &mut Search, indexed: &Indexed, near: &Near, codes: Codes<'_>) {
+fn probe_cluster(
+    search: &mut Search,
+    indexed: &ClusteredPart,
+    near: &ClusterProbe,
+    codes: Codes<'_>,
+) {
     if !search.may_improve(near) {
         return;
     }
@@ -422,5 +436,5 @@ fn look_at(search: &mut Search, indexed: &Indexed, near: &Near, codes: Codes<'_>
     let all = indexed.matching == live.len();
     let matches = |row| live.contains(row as usize);
     let matches: &dyn Fn(u32) -> bool = &matches;
-    search.look(near, &bytes, (!all).then_some(matches));
+    search.scan_cluster(near, &bytes, (!all).then_some(matches));
 }

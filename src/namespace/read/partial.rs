@@ -41,7 +41,7 @@ struct Entry<I> {
 
 /// The outcome of looking up a filter's index.
 #[derive(Debug)]
-pub(super) enum Found<I> {
+pub(super) enum IndexLookup<I> {
     Nothing,
     /// No index yet, but one has become worth building. Returned only once.
     Due,
@@ -50,16 +50,18 @@ pub(super) enum Found<I> {
 
 impl<I> PartialIndexes<I> {
     /// Looks up the index of a filter that matches `rows` rows, and counts the search.
-    pub(super) fn find(&self, masks: &Masks, rows: usize) -> Found<I> {
+    pub(super) fn find(&self, masks: &Masks, rows: usize) -> IndexLookup<I> {
         let mut entries = self.0.lock();
         let known = entries.iter().position(|entry| entry.is_of(masks));
         let entry = known.and_then(|at| entries.remove(at));
         let mut entry = entry.unwrap_or_else(|| Entry::new(masks));
         entry.searches += 1;
         let found = match &entry.index {
-            Some((index, _)) => Found::Index(Arc::clone(index)),
-            None if entry.searches == (2 + rows / ROWS_A_SEARCH) << entry.evictions => Found::Due,
-            None => Found::Nothing,
+            Some((index, _)) => IndexLookup::Index(Arc::clone(index)),
+            None if entry.searches == (2 + rows / ROWS_A_SEARCH) << entry.evictions => {
+                IndexLookup::Due
+            }
+            None => IndexLookup::Nothing,
         };
         entries.push_front(entry);
         entries.truncate(FILTERS_MAX);
@@ -133,7 +135,8 @@ mod tests {
     fn index_is_due_once_its_filter_came_so_often_that_it_pays() {
         let (indexes, one, other) = (PartialIndexes::<u8>::default(), masks(3), masks(3));
         let due = |masks, rows| {
-            let found = (1..100).position(|_| matches!(indexes.find(masks, rows), Found::Due));
+            let found =
+                (1..100).position(|_| matches!(indexes.find(masks, rows), IndexLookup::Due));
             found.map(|at| at + 1)
         };
         assert_eq!(due(&one, 10), Some(2));
@@ -145,7 +148,7 @@ mod tests {
     fn index_that_is_evicted_again_and_again_is_due_ever_later() {
         let (indexes, filter) = (PartialIndexes::default(), masks(3));
         for expected in [2, 4, 8, 16] {
-            let due = (1..100).find(|_| matches!(indexes.find(&filter, 10), Found::Due));
+            let due = (1..100).find(|_| matches!(indexes.find(&filter, 10), IndexLookup::Due));
             assert_eq!(due, Some(expected));
             // By its own budget at first, then by the cache.
             indexes.keep(&filter, (), if expected < 8 { 11 } else { 1 }, 10);
@@ -159,7 +162,7 @@ mod tests {
     fn indexes_are_found_until_others_take_their_room() {
         let (indexes, one, other) = (PartialIndexes::default(), masks(3), masks(3));
         let found = |masks| match indexes.find(masks, 10) {
-            Found::Index(index) => Some(*index),
+            IndexLookup::Index(index) => Some(*index),
             _ => None,
         };
         indexes.keep(&one, 1, 6, 10);
@@ -169,9 +172,9 @@ mod tests {
         assert_eq!((found(&other), found(&one)), (None, Some(1)));
         // A filter that has no index yet keeps its search count.
         let next = masks(3);
-        assert!(matches!(indexes.find(&next, 10), Found::Nothing));
+        assert!(matches!(indexes.find(&next, 10), IndexLookup::Nothing));
         indexes.keep(&masks(3), 4, 11, 10);
-        assert!(matches!(indexes.find(&next, 10), Found::Due));
+        assert!(matches!(indexes.find(&next, 10), IndexLookup::Due));
         // Equal but distinct masks count as a different filter.
         assert_eq!(found(&masks(3)), None);
     }

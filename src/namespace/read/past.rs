@@ -5,7 +5,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use crate::error::{Error, ErrorKind, Result};
-use crate::lsm::state::Life;
+use crate::lsm::state::Lifecycle;
 use crate::namespace::handle::{Namespace, View};
 use crate::namespace::open;
 use crate::query::request::AsOf;
@@ -19,13 +19,13 @@ const KEPT_MAX: usize = 64;
 /// The views that a node caches for pagination, most recently used last.
 #[derive(Debug)]
 pub(crate) struct PastViews {
-    kept: Mutex<Vec<Kept>>,
+    kept: Mutex<Vec<CachedView>>,
     /// Limit on the total bytes of their tails.
     bytes_max: u64,
 }
 
 #[derive(Debug)]
-struct Kept {
+struct CachedView {
     namespace: NamespaceId,
     view: Arc<View>,
     used_at_ms: u64,
@@ -42,7 +42,7 @@ impl PastViews {
 
     fn get(&self, namespace: NamespaceId, seq: WalSeq, now_ms: u64) -> Option<Arc<View>> {
         let mut kept = self.kept.lock();
-        let is_it = |kept: &Kept| kept.namespace == namespace && kept.view.seq == seq;
+        let is_it = |kept: &CachedView| kept.namespace == namespace && kept.view.seq == seq;
         let at = kept.iter().position(is_it)?;
         let mut found = kept.remove(at);
         found.used_at_ms = now_ms;
@@ -53,7 +53,7 @@ impl PastViews {
 
     /// Evicts views that have not been used recently.
     pub(crate) fn expire(&self, now_ms: u64) {
-        let is_used = |kept: &Kept| now_ms.saturating_sub(kept.used_at_ms) < KEPT_MS;
+        let is_used = |kept: &CachedView| now_ms.saturating_sub(kept.used_at_ms) < KEPT_MS;
         self.kept.lock().retain(is_used);
     }
 
@@ -61,13 +61,13 @@ impl PastViews {
         self.expire(now_ms);
         let mut kept = self.kept.lock();
         kept.retain(|kept| kept.namespace != namespace || kept.view.seq != view.seq);
-        kept.push(Kept {
+        kept.push(CachedView {
             namespace,
             view: Arc::clone(view),
             used_at_ms: now_ms,
         });
         let mut bytes = 0_u64;
-        let fits = |kept: &&Kept| {
+        let fits = |kept: &&CachedView| {
             bytes = bytes.saturating_add(kept.view.tail.memory_bytes);
             bytes <= self.bytes_max
         };
@@ -93,7 +93,7 @@ impl Namespace {
             false => newest,
         };
         // The newest state reports a drop: the name may already refer to another incarnation.
-        if newest.state.life != Life::Live {
+        if newest.state.life != Lifecycle::Live {
             return Ok(newest);
         }
         if as_of.namespace.is_some_and(|other| other != self.id()) {
@@ -133,7 +133,7 @@ pub(super) fn not_retained(name: &NamespaceName, seq: WalSeq, newest: WalSeq) ->
     Error::new(
         ErrorKind::Gone,
         "state_not_retained",
-        format!("the state of namespace `{name}` at {seq} is not kept any more: begin anew, the newest is at {newest}"),
+        format!("the state of namespace `{name}` at {seq} is no longer retained: restart from the newest state, at {newest}"),
     )
     .with_detail("seq", seq)
     .with_detail("newest_seq", newest)

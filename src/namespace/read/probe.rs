@@ -21,21 +21,21 @@ use crate::runtime::defer::after_ready_tasks;
 use crate::store::StoreKind;
 use crate::store::count::RequestCounter;
 use crate::telemetry::Span;
-use crate::wal::Probed;
+use crate::wal::ProbeOutcome;
 
-type Found = Result<Arc<View>, Arc<Error>>;
-type Round = Shared<BoxFuture<'static, Found>>;
+type ProbeResult = Result<Arc<View>, Arc<Error>>;
+type Round = Shared<BoxFuture<'static, ProbeResult>>;
 
 /// The latest probes, possibly still in flight.
 #[derive(Debug, Default)]
-pub(crate) struct Probe(Mutex<Vec<Last>>);
+pub(crate) struct Probe(Mutex<Vec<LatestRound>>);
 
 #[derive(Debug)]
-struct Last {
+struct LatestRound {
     /// The thread whose readers it serves; `None` for all.
     thread: Option<ThreadId>,
     has_begun: Arc<AtomicBool>,
-    round: WeakShared<BoxFuture<'static, Found>>,
+    round: WeakShared<BoxFuture<'static, ProbeResult>>,
 }
 
 impl Namespace {
@@ -75,7 +75,7 @@ impl Namespace {
         let round = async move { counter.scope(probe).await }.boxed().shared();
         // A probe holds a reference to its flag until it ends.
         probes.retain(|last| last.thread != thread && Arc::strong_count(&last.has_begun) > 1);
-        probes.extend(round.downgrade().map(|round| Last {
+        probes.extend(round.downgrade().map(|round| LatestRound {
             thread,
             has_begun,
             round,
@@ -89,7 +89,7 @@ impl Namespace {
         if self.is_stopped() {
             return self.refresh_apart().await;
         }
-        if let Probed::Current { proof } = self.wal.probe(view.probe, view.proof()).await? {
+        if let ProbeOutcome::Current { proof } = self.wal.probe(view.probe, view.proof()).await? {
             view.renew(proof);
             self.prove(began_ms);
             return Ok(view);

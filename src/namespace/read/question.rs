@@ -8,23 +8,23 @@ use crate::filter::Columns;
 use crate::lsm::indexing;
 use crate::namespace::handle::View;
 use crate::query::order::OrderBy;
-use crate::query::request::{Ask, Questions};
+use crate::query::request::{QueryRequest, Subquery};
 use crate::query::{self, BoundQuery, BoundRank, BoundTotals};
 use crate::types::{NamespaceSchema, limits};
 
 /// A subquery bound to the schema of a view.
-pub(super) enum Bound {
+pub(super) enum BoundSubquery {
     Rows(Arc<BoundQuery>),
     Totals(Arc<BoundTotals>),
     Recall(Arc<BoundRecall>),
 }
 
-impl Bound {
-    fn of(ask: &Ask, schema: &NamespaceSchema) -> Result<Self> {
+impl BoundSubquery {
+    fn of(ask: &Subquery, schema: &NamespaceSchema) -> Result<Self> {
         Ok(match ask {
-            Ask::Rows(query) => Self::Rows(Arc::new(query::bind(query, schema)?)),
-            Ask::Totals(asked) => Self::Totals(Arc::new(BoundTotals::bind(asked, schema)?)),
-            Ask::Recall(asked) => Self::Recall(Arc::new(BoundRecall::bind(asked, schema)?)),
+            Subquery::Rows(query) => Self::Rows(Arc::new(query::bind(query, schema)?)),
+            Subquery::Totals(asked) => Self::Totals(Arc::new(BoundTotals::bind(asked, schema)?)),
+            Subquery::Recall(asked) => Self::Recall(Arc::new(BoundRecall::bind(asked, schema)?)),
         })
     }
 
@@ -77,11 +77,11 @@ impl Bound {
 /// Checks that each subquery may scan the segments that lack an index it needs.
 ///
 /// Errors: `Unavailable` with code `index_building`, for the first that may not.
-pub(super) fn permit(bound: &[Bound], view: &View) -> Result<()> {
+pub(super) fn permit(bound: &[BoundSubquery], view: &View) -> Result<()> {
     if !view.lacks_index() {
         return Ok(());
     }
-    let permit = |bound: &Bound| {
+    let permit = |bound: &BoundSubquery| {
         let needed = bound.indexed_attributes();
         indexing::permit(&view.state, &view.schema, &needed.attrs, &needed.texts)
     };
@@ -92,7 +92,10 @@ pub(super) fn permit(bound: &[Bound], view: &View) -> Result<()> {
 ///
 /// Errors: `InvalidRequest` for no or too many subqueries, for more patterns in total than one filter may have, and for any
 /// invalid subquery.
-pub(super) fn bind_all(request: &Questions, schema: &NamespaceSchema) -> Result<Vec<Bound>> {
+pub(super) fn bind_all(
+    request: &QueryRequest,
+    schema: &NamespaceSchema,
+) -> Result<Vec<BoundSubquery>> {
     let within = |what: &str, least: usize, most: usize, found: usize| match found {
         found if (least..=most).contains(&found) => Ok(()),
         _ => Err(Error::invalid(format!(
@@ -100,25 +103,31 @@ pub(super) fn bind_all(request: &Questions, schema: &NamespaceSchema) -> Result<
         ))),
     };
     within("`queries`", 1, limits::SUBQUERIES_MAX, request.asks.len())?;
-    let patterns = request.asks.iter().map(Ask::patterns).sum();
+    let patterns = request.asks.iter().map(Subquery::patterns).sum();
     let most = limits::FILTER_PATTERNS_MAX;
     within("patterns of one request", 0, most, patterns)?;
-    let clauses = request.asks.iter().map(Ask::clauses).sum();
+    let clauses = request.asks.iter().map(Subquery::clauses).sum();
     let most = limits::REQUEST_CLAUSES_MAX;
     within("clauses of scores in one request", 0, most, clauses)?;
     if let Some(fuse) = &request.fuse {
         query::fuse::check(fuse, request.asks.len())?;
-        if !request.asks.iter().all(|ask| matches!(ask, Ask::Rows(_))) {
-            return Err(Error::invalid("`rerank_by`: `aggregate_by` gives no rows"));
+        if !request
+            .asks
+            .iter()
+            .all(|ask| matches!(ask, Subquery::Rows(_)))
+        {
+            return Err(Error::invalid(
+                "`rerank_by`: `aggregate_by` returns no rows",
+            ));
         }
     }
     if request.asks.len() > 1 && request.asks.iter().any(|ask| ask.paging().is_on()) {
         return Err(Error::invalid(
-            "`cursor` is for one query: not expected in `queries`",
+            "`cursor` needs a single query: not allowed in `queries`",
         ));
     }
     let bound = request.asks.iter().enumerate().map(|(at, ask)| {
-        let bound = Bound::of(ask, schema);
+        let bound = BoundSubquery::of(ask, schema);
         bound.map_err(|error| match request.asks.len() {
             1 => error,
             _ => error.within(&format!("queries[{at}]")),
@@ -131,7 +140,7 @@ pub(super) fn bind_all(request: &Questions, schema: &NamespaceSchema) -> Result<
 mod tests {
     use super::bind_all;
     use crate::query::request::{
-        Compute, Consistency, Include, Paging, Query, Questions, RankBy, ScoreExpr,
+        Compute, Consistency, Include, Paging, Query, QueryRequest, RankBy, ScoreExpr,
     };
     use crate::types::{AttributeType, NamespaceSchema, ScalarType};
 
@@ -162,9 +171,9 @@ mod tests {
         let mut schema = NamespaceSchema::default();
         let kind = AttributeType::Scalar(ScalarType::Uint);
         schema.add("u", kind, true).expect("legal");
-        let most = Questions::from(computing(&[256; 4]));
+        let most = QueryRequest::from(computing(&[256; 4]));
         assert_eq!(bind_all(&most, &schema).expect("binds").len(), 1);
-        let found = bind_all(&Questions::from(computing(&[205; 5])), &schema);
+        let found = bind_all(&QueryRequest::from(computing(&[205; 5])), &schema);
         let error = found.err().expect("refused");
         let expected = "clauses of scores in one request: expected 0 to 1024, found 1025";
         assert!(error.message().contains(expected), "{error}");

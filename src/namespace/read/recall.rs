@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::fetch::from_segments;
-use super::scan::{self, Answered, Looked};
+use super::scan::{self, ScanStats, SubqueryOutput};
 use super::source::Source;
 use crate::error::{Error, Result};
 use crate::filter::{self, BoundFilter};
 use crate::query::bind::{BoundQuery, BoundRank, bind_vector};
-use crate::query::reply::{Found, RecallReport, Row, Truth};
+use crate::query::reply::{GroundTruth, RecallReport, Row, SubqueryResult};
 use crate::query::request::Recall;
 use crate::rows;
 use crate::runtime::SeededEntropy;
@@ -97,12 +97,15 @@ impl BoundRecall {
 }
 
 /// Runs the searches sequentially. Errors: as for a query. Cancel safe.
-pub(super) async fn run(source: &Source, asked: &BoundRecall) -> Result<Answered<Found>> {
+pub(super) async fn run(
+    source: &Source,
+    asked: &BoundRecall,
+) -> Result<SubqueryOutput<SubqueryResult>> {
     let vectors = match &asked.vector {
         Some(vector) => vec![vector.clone()],
         None => picked(source, asked).await?,
     };
-    let mut looked = Looked::default();
+    let mut stats = ScanStats::default();
     let mut report = RecallReport {
         recall: 0.0,
         truth: asked.with_truth.then(Vec::new),
@@ -111,14 +114,14 @@ pub(super) async fn run(source: &Source, asked: &BoundRecall) -> Result<Answered
     for vector in &vectors {
         let search = scan::run(source, &asked.search(vector, false)).await?;
         let truth = scan::run(source, &asked.search(vector, true)).await?;
-        looked.add(search.looked);
-        looked.add(truth.looked);
+        stats.add(search.stats);
+        stats.add(truth.stats);
         let (found, nearest) = (search.found, truth.found);
         report.recall += recall_of(&found, &nearest);
         report.ann_count += found.len() as f64;
         report.exhaustive_count += nearest.len() as f64;
         if let Some(truth) = &mut report.truth {
-            truth.push(Truth {
+            truth.push(GroundTruth {
                 vector: vector.clone(),
                 nearest,
             });
@@ -132,10 +135,10 @@ pub(super) async fn run(source: &Source, asked: &BoundRecall) -> Result<Answered
     };
     report.ann_count /= searches;
     report.exhaustive_count /= searches;
-    Ok(Answered {
-        found: Found::Recall(report),
+    Ok(SubqueryOutput {
+        found: SubqueryResult::Recall(report),
         next: None,
-        looked,
+        stats,
     })
 }
 

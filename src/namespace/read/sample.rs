@@ -25,20 +25,21 @@ pub(crate) struct RecallSample {
 
 impl RecallSample {
     /// Returns a permit if this search over `n_bytes` of documents is sampled. No other is sampled while the permit is held.
-    fn turn(self: &Arc<Self>, n_bytes: u64) -> Option<Turn> {
+    fn permit(self: &Arc<Self>, n_bytes: u64) -> Option<SamplePermit> {
         let asked = self.asked.fetch_add(1, Ordering::Relaxed);
         let one_in = (n_bytes / READ_A_SEARCH).max(SAMPLED_ONE_IN);
         // Not the first one: a server that has just started would read all vectors of its first namespace.
         let is_next = (asked + 1).is_multiple_of(one_in);
-        (is_next && !self.is_busy.swap(true, Ordering::AcqRel)).then(|| Turn(Arc::clone(self)))
+        (is_next && !self.is_busy.swap(true, Ordering::AcqRel))
+            .then(|| SamplePermit(Arc::clone(self)))
     }
 }
 
 /// The permit to run a measurement.
 #[derive(Debug)]
-struct Turn(Arc<RecallSample>);
+struct SamplePermit(Arc<RecallSample>);
 
-impl Drop for Turn {
+impl Drop for SamplePermit {
     fn drop(&mut self) {
         self.0.is_busy.store(false, Ordering::Release);
     }
@@ -55,7 +56,7 @@ impl Namespace {
         if shared.shutdown.is_triggered() || source.missed > MISSED {
             return;
         }
-        let Some(turn) = shared.recall_sample.turn(source.live_bytes()) else {
+        let Some(permit) = shared.recall_sample.permit(source.live_bytes()) else {
             return;
         };
         let mut exact = BoundQuery {
@@ -68,7 +69,7 @@ impl Namespace {
         }
         let (source, exact, found) = (source.in_background(), Arc::new(exact), found.to_vec());
         self.shared.tasks.spawn(async move {
-            let _turn = turn;
+            let _permit = permit;
             let truth = tokio::select! {
                 biased;
                 truth = scan::run(&source, &exact) => truth.ok(),
@@ -93,21 +94,21 @@ mod tests {
     #[test]
     fn one_search_in_a_thousand_is_measured_and_never_two_at_a_time() {
         let sample = Arc::new(RecallSample::default());
-        let turns = |searches: u64| -> Vec<Turn> {
-            let turns = (0..searches).filter_map(|_| sample.turn(1 << 20));
-            turns.collect()
+        let permits = |searches: u64| -> Vec<SamplePermit> {
+            let permits = (0..searches).filter_map(|_| sample.permit(1 << 20));
+            permits.collect()
         };
-        let first = turns(10 * SAMPLED_ONE_IN);
+        let first = permits(10 * SAMPLED_ONE_IN);
         assert_eq!(first.len(), 1, "the first is under way");
         drop(first);
-        assert_eq!(turns(SAMPLED_ONE_IN).len(), 1);
+        assert_eq!(permits(SAMPLED_ONE_IN).len(), 1);
     }
 
     #[test]
     fn searches_of_much_are_measured_seldom() {
         let sample = Arc::new(RecallSample::default());
         let n_bytes = 5 * SAMPLED_ONE_IN * READ_A_SEARCH;
-        let measured = (0..20 * SAMPLED_ONE_IN).filter(|_| sample.turn(n_bytes).is_some());
+        let measured = (0..20 * SAMPLED_ONE_IN).filter(|_| sample.permit(n_bytes).is_some());
         assert_eq!(measured.count(), 4);
     }
 }

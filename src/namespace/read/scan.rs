@@ -7,9 +7,9 @@ use futures::future;
 use futures::stream::{self, StreamExt, TryStreamExt};
 
 use super::fetch;
-use super::merge::{Found, merge_nearest, merge_ordered};
+use super::merge::{Winners, merge_nearest, merge_ordered};
 use super::near;
-use super::segment::{self, Scanned};
+use super::segment::{self, SegmentTop};
 use super::source::{self, Part, Source};
 use super::tail;
 use crate::error::Result;
@@ -20,7 +20,7 @@ use crate::query::reply::Row;
 
 /// Scan statistics of a query.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Looked {
+pub(super) struct ScanStats {
     pub(super) scanned_rows: u64,
     pub(super) segments_searched: u64,
     pub(super) segments_pruned: u64,
@@ -28,7 +28,7 @@ pub(super) struct Looked {
     pub(super) by_codes: bool,
 }
 
-impl Looked {
+impl ScanStats {
     pub(super) fn add(&mut self, more: Self) {
         self.scanned_rows += more.scanned_rows;
         self.segments_searched += more.segments_searched;
@@ -39,28 +39,28 @@ impl Looked {
 
 /// The output of a subquery.
 #[derive(Debug)]
-pub(super) struct Answered<T> {
+pub(super) struct SubqueryOutput<T> {
     pub(super) found: T,
     /// The sort key after which the next page begins.
     pub(super) next: Option<Arc<[u8]>>,
-    pub(super) looked: Looked,
+    pub(super) stats: ScanStats,
 }
 
-impl<T> Answered<T> {
-    pub(super) fn map<U>(self, with: impl FnOnce(T) -> U) -> Answered<U> {
-        Answered {
+impl<T> SubqueryOutput<T> {
+    pub(super) fn map<U>(self, with: impl FnOnce(T) -> U) -> SubqueryOutput<U> {
+        SubqueryOutput {
             found: with(self.found),
             next: self.next,
-            looked: self.looked,
+            stats: self.stats,
         }
     }
 }
 
 /// Prunes segments by their stats. Returns the remaining ones with their verdicts, and the scan statistics.
-pub(super) fn divided(
+pub(super) fn prune_segments(
     source: &Source,
     filter: Option<&BoundFilter>,
-) -> (Vec<(Part, Verdict)>, Looked) {
+) -> (Vec<(Part, Verdict)>, ScanStats) {
     let all = source.parts();
     let n_segments = all.len() as u64;
     let mut parts: Vec<(Part, Verdict)> = all
@@ -78,44 +78,47 @@ pub(super) fn divided(
     source::divide(source.scan_bytes, parts.iter_mut().map(|(part, _)| part));
     let in_segments: u64 = parts.iter().map(|(part, _)| part.live.count() as u64).sum();
     let in_tail: usize = source.tail.chunks.iter().map(|chunk| chunk.len()).sum();
-    let looked = Looked {
+    let stats = ScanStats {
         scanned_rows: in_segments + in_tail as u64,
         segments_searched: parts.len() as u64,
         segments_pruned: n_segments - parts.len() as u64,
         by_codes: false,
     };
-    (parts, looked)
+    (parts, stats)
 }
 
 /// Runs a bound query. Errors: `Corrupted` if rows do not fit their schema or an object is corrupt; `Unavailable` from the store,
 /// with code `object_missing` if an object is gone. Cancel safe.
-pub(super) async fn run(source: &Source, query: &Arc<BoundQuery>) -> Result<Answered<Vec<Row>>> {
+pub(super) async fn run(
+    source: &Source,
+    query: &Arc<BoundQuery>,
+) -> Result<SubqueryOutput<Vec<Row>>> {
     let source = &source.with_texts(query).await?;
-    let (parts, mut looked) = divided(source, query.filter.as_ref());
+    let (parts, mut stats) = prune_segments(source, query.filter.as_ref());
     let (tail, segments) = future::try_join(
         pin!(tail::scan(source, query)),
         pin!(scan_segments(parts, query)),
     )
     .await?;
-    looked.by_codes = segments.iter().any(Scanned::is_by_codes);
+    stats.by_codes = segments.iter().any(SegmentTop::is_by_codes);
     let (found, next) = match (tail, segments) {
-        (tail::Partial::Nearest(tail), segments) => {
+        (tail::TailTop::Nearest(tail), segments) => {
             let found = merge_nearest(source, query, tail, segments).await?;
             (found, None)
         }
-        (tail::Partial::Ordered { best, order, .. }, segments) => {
+        (tail::TailTop::Ordered { best, order, .. }, segments) => {
             let (winners, next) = merge_ordered(query, &order, best, segments);
-            (Found::Ranked(winners), next)
+            (Winners::Ranked(winners), next)
         }
     };
-    Ok(Answered {
+    Ok(SubqueryOutput {
         found: fetch::rows(source, query, found).await?,
         next,
-        looked,
+        stats,
     })
 }
 
-async fn scan_segments(parts: Vec<(Part, Verdict)>, query: &BoundQuery) -> Result<Vec<Scanned>> {
+async fn scan_segments(parts: Vec<(Part, Verdict)>, query: &BoundQuery) -> Result<Vec<SegmentTop>> {
     match &query.rank {
         BoundRank::Vector {
             attribute,
@@ -123,7 +126,7 @@ async fn scan_segments(parts: Vec<(Part, Verdict)>, query: &BoundQuery) -> Resul
             vector,
             exact,
         } => {
-            let wanted = near::Wanted {
+            let wanted = near::NearestQuery {
                 attribute: *attribute,
                 metric: *metric,
                 vector,

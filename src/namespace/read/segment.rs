@@ -6,14 +6,14 @@ use arrow::array::RecordBatch;
 use futures::stream::TryStreamExt;
 
 use super::by_text;
-use super::choose::{Choice, Wanted, choose};
+use super::choose::{Choice, FilterUse, choose};
 use super::lost::of_segment;
-use super::merge::Ordered;
+use super::merge::SortedRow;
 use super::source::{Part, PartId};
 use crate::error::Result;
 use crate::filter::{self, BoundFilter, Columns, RowMask, Verdict};
 use crate::format::segment::{Footer, RowOrder};
-use crate::index::{Indexed, SparseTop, Top, TopKey};
+use crate::index::{ColumnTop, IndexCoverage, SparseTop, TopKey};
 use crate::query::bind::BoundQuery;
 use crate::query::order::{BoundOrder, OrderTop, cut};
 use crate::query::plan::{HEADROOM, Plan};
@@ -31,7 +31,7 @@ const SPARSE_ONE_IN: usize = 8;
 
 /// The best rows of one segment.
 #[derive(Debug)]
-pub(super) enum Scanned {
+pub(super) enum SegmentTop {
     /// Distances and rows, in any order.
     Nearest {
         number: usize,
@@ -40,10 +40,10 @@ pub(super) enum Scanned {
         by_codes: bool,
     },
     /// Sorted.
-    Ordered(Vec<Ordered>),
+    Ordered(Vec<SortedRow>),
 }
 
-impl Scanned {
+impl SegmentTop {
     pub(super) fn is_by_codes(&self) -> bool {
         matches!(self, Self::Nearest { by_codes: true, .. })
     }
@@ -56,7 +56,7 @@ pub(super) async fn scan(
     verdict: Verdict,
     query: &BoundQuery,
     order: &Arc<BoundOrder>,
-) -> Result<Scanned> {
+) -> Result<SegmentTop> {
     let segment = Arc::clone(part.reader.segment());
     let scanned = part
         .span()
@@ -85,17 +85,17 @@ async fn scan_part(
     verdict: Verdict,
     query: &BoundQuery,
     order: &Arc<BoundOrder>,
-) -> Result<Scanned> {
+) -> Result<SegmentTop> {
     let filter = query.filter.as_ref().filter(|_| verdict != Verdict::Always);
     let filter = match filter {
         None => None,
         Some(filter) => {
-            let choice = choose(&part, filter, Wanted::Rows(query), part.plan).await?;
+            let choice = choose(&part, filter, FilterUse::Rows(query), part.plan).await?;
             if choice.plan == Plan::ScanFirst
                 && let Some(found) =
                     scan_first(&part, filter, order, &choice, query.wanted()).await?
             {
-                return Ok(Scanned::Ordered(found));
+                return Ok(SegmentTop::Ordered(found));
             }
             part.narrow(filter, choice.ahead()).await?
         }
@@ -105,7 +105,7 @@ async fn scan_part(
         Some(score) => by_text::ordered(&part, filter, order, score, wanted).await?,
         None => ordered(&part, filter, order, wanted).await?,
     };
-    Ok(Scanned::Ordered(found))
+    Ok(SegmentTop::Ordered(found))
 }
 
 /// The live rows that match a filter.
@@ -180,7 +180,7 @@ async fn ordered(
     filter: Option<&BoundFilter>,
     order: &Arc<BoundOrder>,
     k: usize,
-) -> Result<Vec<Ordered>> {
+) -> Result<Vec<SortedRow>> {
     let first = match filter {
         None => first_rows(part, order, k).await?,
         Some(_) => None,
@@ -202,7 +202,7 @@ async fn scan_first(
     order: &Arc<BoundOrder>,
     choice: &Choice,
     k: usize,
-) -> Result<Option<Vec<Ordered>>> {
+) -> Result<Option<Vec<SortedRow>>> {
     let n_rows = part.live.count();
     let expected = k as f64 * HEADROOM / choice.known.share.max(f64::MIN_POSITIVE);
     // The cast saturates: a filter expected to match nothing starts with all rows.
@@ -228,7 +228,7 @@ async fn read_ordered(
     k: usize,
     rows: Option<Arc<[u32]>>,
     purpose: &Purpose,
-) -> Result<Vec<Ordered>> {
+) -> Result<Vec<SortedRow>> {
     let by_id = order.by_id();
     let mut columns = columns_of(filter);
     order.columns(&mut columns);
@@ -239,13 +239,13 @@ async fn read_ordered(
         let mask = kept(&read.rows, &read.batch, &live, filter.as_ref());
         Ok(ordered_of(PartId::Segment(number), &read, &mask, &order, k))
     };
-    let mut best: Vec<Ordered> = Vec::new();
+    let mut best: Vec<SortedRow> = Vec::new();
     let (reader, attrs) = (&part.reader, columns.attrs());
     let batches = reader.columns(&attrs, true, rows, purpose, each);
     let mut batches = batches.await?;
     while let Some(more) = batches.try_next().await? {
         best.extend(more);
-        cut(&mut best, k, per.as_ref(), Ordered::alike);
+        cut(&mut best, k, per.as_ref(), SortedRow::alike);
         // The remaining batches have larger ids.
         if by_id == Some(false) && best.len() == k {
             break;
@@ -261,12 +261,12 @@ pub(super) fn ordered_of(
     mask: &RowMask,
     order: &Arc<BoundOrder>,
     k: usize,
-) -> Vec<Ordered> {
+) -> Vec<SortedRow> {
     let mut top = OrderTop::new(Arc::clone(order), k);
     top.offer_rows(0, batch, mask);
     let ids = rows::id_column(batch);
     let best = top.into_sorted().into_iter().filter_map(|ranked| {
-        Some(Ordered {
+        Some(SortedRow {
             key: ranked.key,
             place: part.place(rows.number(ranked.row)?),
             id: rows::id_at(ids, ranked.row),
@@ -296,7 +296,7 @@ async fn first_rows(part: &Part, order: &BoundOrder, k: usize) -> Result<Option<
         Some(TopKey::Row { descending }) => return by_id(*descending),
         Some(TopKey::Column { .. }) => {}
     }
-    let Some(top) = Top::new(keys, Arc::clone(&part.live), k) else {
+    let Some(top) = ColumnTop::new(keys, Arc::clone(&part.live), k) else {
         return Ok(None);
     };
     let read = part.reader.run_rounds(top, &part.scan).await;
@@ -315,7 +315,7 @@ async fn first_by_lists(
     k: usize,
 ) -> Result<Option<Arc<[u32]>>> {
     let Some(index) = footer.sparse(attr) else {
-        let absent = matches!(footer.indexed(attr), Indexed::Absent);
+        let absent = matches!(footer.indexed(attr), IndexCoverage::Absent);
         return Ok(absent.then(|| Arc::from([])));
     };
     let (index, query) = (Arc::clone(index), Arc::clone(query));

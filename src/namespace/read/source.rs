@@ -6,9 +6,9 @@ use std::sync::Arc;
 use futures::future;
 
 use super::floor::RecallFloor;
-use super::often::Often;
 use super::text::Texts;
-use super::unread::Unread;
+use super::unread::UnreadableIndexes;
+use super::warmup::WarmupQueue;
 use crate::error::Result;
 use crate::filter::{BoundFilter, RowMask};
 use crate::lsm::TailView;
@@ -39,9 +39,9 @@ pub(crate) struct Source {
     pub(super) missed: f64,
     pub(super) floor: Arc<RecallFloor>,
     /// Indexes that this read found unreadable.
-    pub(crate) unread: Arc<Unread>,
+    pub(crate) unread: Arc<UnreadableIndexes>,
     /// Warm-up jobs for frequently searched vectors.
-    pub(super) often: Arc<Often>,
+    pub(super) warmup: Arc<WarmupQueue>,
     /// Posting lists and scorers of text clauses, once loaded.
     pub(super) texts: Option<Arc<Texts>>,
     /// Bytes that its scans may bring into the cache.
@@ -52,7 +52,7 @@ pub(crate) struct Source {
 
 /// The address of a row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) enum Place {
+pub(super) enum RowAddress {
     Tail { chunk: usize, row: usize },
     Segment { segment: usize, row: u32 },
 }
@@ -64,7 +64,7 @@ pub(super) enum PartId {
     Segment(usize),
 }
 
-impl Place {
+impl RowAddress {
     /// The row's part, and its number within that part.
     pub(super) fn part(self) -> (PartId, u32) {
         match self {
@@ -77,13 +77,13 @@ impl Place {
 
 impl PartId {
     /// The address of a row of this part.
-    pub(super) fn place(self, row: u32) -> Place {
+    pub(super) fn place(self, row: u32) -> RowAddress {
         match self {
-            Self::Tail(chunk) => Place::Tail {
+            Self::Tail(chunk) => RowAddress::Tail {
                 chunk,
                 row: row as usize,
             },
-            Self::Segment(segment) => Place::Segment { segment, row },
+            Self::Segment(segment) => RowAddress::Segment { segment, row },
         }
     }
 }
@@ -101,7 +101,7 @@ impl Source {
             missed: MISSED,
             floor: Arc::clone(&shared.recall_floor),
             unread: Arc::default(),
-            often: Arc::default(),
+            warmup: Arc::default(),
             texts: None,
             scan_bytes: shared.cache.scan_bytes(),
             explains: false,
@@ -161,7 +161,7 @@ impl Source {
                 missed: self.missed,
                 floor: Arc::clone(&self.floor),
                 unread: Arc::clone(&self.unread),
-                often: Arc::clone(&self.often),
+                warmup: Arc::clone(&self.warmup),
                 texts: self.texts.clone(),
                 compute: Arc::clone(&self.compute),
             })
@@ -200,8 +200,8 @@ pub(super) struct Part {
     /// The share of the nearest rows that a search by codes may miss.
     missed: f64,
     floor: Arc<RecallFloor>,
-    pub(super) unread: Arc<Unread>,
-    pub(super) often: Arc<Often>,
+    pub(super) unread: Arc<UnreadableIndexes>,
+    pub(super) warmup: Arc<WarmupQueue>,
     pub(super) texts: Option<Arc<Texts>>,
     pub(super) compute: Arc<ComputePool>,
 }

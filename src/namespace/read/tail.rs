@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use super::by_text;
-use super::merge::Ordered;
+use super::merge::SortedRow;
 use super::segment::is_sparse;
-use super::source::{Place, Source};
+use super::source::{RowAddress, Source};
 use crate::error::{Error, Result};
 use crate::filter::{self, BoundFilter, RowMask};
 use crate::lsm::{Chunk, TailView};
@@ -21,7 +21,7 @@ const ROWS_A_PART_MIN: usize = 8_192;
 const ROWS_A_BLOCK: usize = 256;
 
 /// Scans the tail of a source. Errors: `Corrupted` if rows do not fit their schema.
-pub(super) async fn scan(source: &Source, query: &Arc<BoundQuery>) -> Result<Partial> {
+pub(super) async fn scan(source: &Source, query: &Arc<BoundQuery>) -> Result<TailTop> {
     let parts = split(&source.tail, source.compute.n_threads());
     let mut jobs: Vec<_> = parts
         .into_iter()
@@ -34,7 +34,7 @@ pub(super) async fn scan(source: &Source, query: &Arc<BoundQuery>) -> Result<Par
         && let Some(job) = jobs.pop()
     {
         // Filters and scores can be arbitrarily expensive per row, so they never run on the event loop.
-        let bytes = match query.costs_little_a_row() || source.tail.chunks.is_empty() {
+        let bytes = match query.is_cheap_per_row() || source.tail.chunks.is_empty() {
             true => source.tail.memory_bytes,
             false => u64::MAX,
         };
@@ -70,16 +70,16 @@ pub(super) fn split(tail: &TailView, n_threads: usize) -> Vec<std::ops::Range<us
 }
 
 /// The best rows of some chunks.
-pub(super) enum Partial {
-    Nearest(TopK<(DocId, Place), f64>),
+pub(super) enum TailTop {
+    Nearest(TopK<(DocId, RowAddress), f64>),
     Ordered {
-        best: Vec<Ordered>,
+        best: Vec<SortedRow>,
         k: usize,
         order: Arc<BoundOrder>,
     },
 }
 
-impl Partial {
+impl TailTop {
     fn merge(self, other: Self) -> Self {
         match (self, other) {
             (Self::Nearest(mut best), Self::Nearest(others)) => {
@@ -88,7 +88,7 @@ impl Partial {
             }
             (Self::Ordered { mut best, k, order }, Self::Ordered { best: others, .. }) => {
                 best.extend(others);
-                cut(&mut best, k, order.per.as_ref(), Ordered::alike);
+                cut(&mut best, k, order.per.as_ref(), SortedRow::alike);
                 Self::Ordered { best, k, order }
             }
             // Both come from one query, so they are of one kind.
@@ -97,7 +97,7 @@ impl Partial {
     }
 }
 
-fn scan_part(source: &Source, query: &BoundQuery, part: std::ops::Range<usize>) -> Result<Partial> {
+fn scan_part(source: &Source, query: &BoundQuery, part: std::ops::Range<usize>) -> Result<TailTop> {
     let chunks = &source.tail.chunks;
     match &query.rank {
         BoundRank::Vector {
@@ -112,9 +112,9 @@ fn scan_part(source: &Source, query: &BoundQuery, part: std::ops::Range<usize>) 
                 let mask = visible(candidate, source, query.filter.as_ref())?;
                 scan.chunk(chunk, candidate, &mask)?;
             }
-            Ok(Partial::Nearest(scan.best))
+            Ok(TailTop::Nearest(scan.best))
         }
-        BoundRank::Order(order) if order.is_by_text_alone() => Ok(Partial::Ordered {
+        BoundRank::Order(order) if order.is_by_text_alone() => Ok(TailTop::Ordered {
             best: by_text::ordered_in_tail(source, query, part, order)?,
             k: query.wanted(),
             order: Arc::clone(order),
@@ -126,20 +126,20 @@ fn scan_part(source: &Source, query: &BoundQuery, part: std::ops::Range<usize>) 
                 let mask = visible(candidate, source, query.filter.as_ref())?;
                 let mut batch = rows::align(candidate.rows(), &source.schema)?;
                 if let Some(texts) = &source.texts {
-                    batch = texts.beside_chunk(chunk, &batch)?;
+                    batch = texts.with_chunk_scores(chunk, &batch)?;
                 }
                 top.offer_rows(chunk, &batch, &mask);
             }
-            let best = top.into_sorted().into_iter().map(|ranked| Ordered {
+            let best = top.into_sorted().into_iter().map(|ranked| SortedRow {
                 id: rows::id_at(rows::id_column(chunks[ranked.batch].rows()), ranked.row),
                 key: ranked.key,
-                place: Place::Tail {
+                place: RowAddress::Tail {
                     chunk: ranked.batch,
                     row: ranked.row,
                 },
                 alike: ranked.alike,
             });
-            Ok(Partial::Ordered {
+            Ok(TailTop::Ordered {
                 best: best.collect(),
                 k: query.wanted(),
                 order: Arc::clone(order),
@@ -176,7 +176,7 @@ pub(super) fn live(chunk: &Chunk, seq: WalSeq) -> RowMask {
 struct VectorScan {
     attribute: AttrId,
     query: PreparedQuery,
-    best: TopK<(DocId, Place), f64>,
+    best: TopK<(DocId, RowAddress), f64>,
     distances: Vec<f32>,
     /// Vectors of other widths as f32.
     scratch: Vec<f32>,
@@ -237,7 +237,7 @@ impl VectorScan {
             // A tie on distance may still win on id.
             if distance <= self.best.threshold() {
                 let id = rows::id_at(rows::id_column(chunk.rows()), row);
-                let place = Place::Tail {
+                let place = RowAddress::Tail {
                     chunk: position,
                     row,
                 };

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::fetch;
-use super::scan::{self, Looked};
+use super::scan::{self, ScanStats};
 use super::source::Source;
 use crate::error::Result;
 use crate::filter::{self, RowMask, Target};
@@ -21,7 +21,7 @@ use crate::runtime::ComputePool;
 use crate::segment::SegmentReader;
 use crate::segment::tests::{cache, store};
 use crate::store::Bucket;
-use crate::store::count::Counting;
+use crate::store::count::CountingLayer;
 use crate::store::object::ObjectBucket;
 use crate::types::document::RawValue;
 use crate::types::filter::{CompareOp, Filter};
@@ -169,7 +169,7 @@ fn tail_of(schema: &NamespaceSchema, documents: &BTreeMap<u64, Document>) -> Tai
 /// The same documents twice: all in a tail, and spread over segments of several ages and a tail.
 struct World {
     bucket: Arc<dyn Bucket>,
-    counting: Arc<Counting>,
+    counting: Arc<CountingLayer>,
     schema: NamespaceSchema,
     segments: Vec<Arc<Segment>>,
     live: Vec<Arc<RowMask>>,
@@ -215,7 +215,7 @@ impl World {
             let alive = |row: usize| newest_place.get(ids[row]) == Some(&age);
             live.push(Arc::new(RowMask::from_fn(ids.len(), alive)));
         }
-        let counting = Arc::new(Counting::new(Arc::clone(&bucket)));
+        let counting = Arc::new(CountingLayer::new(Arc::clone(&bucket)));
         let together = Source {
             tail: tail_of(&schema, &documents).view(WalSeq(1)),
             schema: Arc::new(schema.clone()),
@@ -227,7 +227,7 @@ impl World {
             missed: MISSED,
             floor: Arc::default(),
             unread: Arc::default(),
-            often: Arc::default(),
+            warmup: Arc::default(),
             texts: None,
             scan_bytes: u64::MAX,
             explains: false,
@@ -268,7 +268,7 @@ impl World {
             missed: MISSED,
             floor: Arc::default(),
             unread: Arc::default(),
-            often: Arc::default(),
+            warmup: Arc::default(),
             texts: None,
             scan_bytes: u64::MAX,
             explains: false,
@@ -453,18 +453,16 @@ fn score_of(seed: &mut Seed, depth: u32) -> ScoreExpr {
 }
 
 #[derive(Debug)]
-struct Answered {
+struct SubqueryOutput {
     rows: Vec<Row>,
-    looked: Looked,
+    stats: ScanStats,
 }
 
-async fn ask(source: &Source, query: &BoundQuery) -> Result<Answered> {
-    let scan::Answered {
-        found: rows,
-        looked,
-        ..
+async fn ask(source: &Source, query: &BoundQuery) -> Result<SubqueryOutput> {
+    let scan::SubqueryOutput {
+        found: rows, stats, ..
     } = scan::run(source, &Arc::new(query.clone())).await?;
-    Ok(Answered { rows, looked })
+    Ok(SubqueryOutput { rows, stats })
 }
 
 /// A filter on an attribute with an index.
@@ -504,10 +502,10 @@ async fn query_of_any_kind_answers_alike_wherever_documents_lie() {
                 );
             }
             assert_eq!(
-                found.looked.segments_searched + found.looked.segments_pruned,
+                found.stats.segments_searched + found.stats.segments_pruned,
                 N_SEGMENTS as u64
             );
-            pruned += found.looked.segments_pruned;
+            pruned += found.stats.segments_pruned;
             answers += u64::from(!found.rows.is_empty());
         }
     }
@@ -552,6 +550,6 @@ async fn documents_by_id_are_the_live_versions_in_segments() {
 async fn rows_looked_at_are_those_that_live() {
     let world = World::new(&mut Seed(12)).await;
     let found = ask(&world.spread(), &world.nearest(1)).await;
-    let looked = found.expect("an answer").looked;
-    assert_eq!(looked.scanned_rows, world.documents.len() as u64);
+    let stats = found.expect("an answer").stats;
+    assert_eq!(stats.scanned_rows, world.documents.len() as u64);
 }

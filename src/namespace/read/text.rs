@@ -11,7 +11,7 @@ use futures::future;
 use futures::stream::{self, StreamExt, TryStreamExt};
 
 use super::lost::of_segment;
-use super::source::{Part, PartId, Place, Source};
+use super::source::{Part, PartId, RowAddress, Source};
 use super::tail;
 use crate::error::{Error, Result};
 use crate::filter::RowMask;
@@ -19,11 +19,11 @@ use crate::index::{Corpus, Postings, Scorer, TextInMemory};
 use crate::lsm::{Chunk, TailView};
 use crate::namespace::SEGMENTS_AT_ONCE;
 use crate::query::compute::BoundCompute;
-use crate::query::reply::Computed;
+use crate::query::reply::ComputedValue;
 use crate::query::score::{BoundScore, TextClause};
 use crate::rows;
 use crate::segment::TextQuery;
-use crate::text::{self, Analyzer, Marked};
+use crate::text::{self, Analyzer, HighlightTerms};
 use crate::types::{AttrId, Value};
 
 /// The scoring state of all text clauses of a query.
@@ -43,7 +43,7 @@ pub(super) struct Clause {
 }
 
 /// Row scores, per score column.
-pub(super) type Numbers = Vec<(AttrId, Vec<f64>)>;
+pub(super) type ScoreColumns = Vec<(AttrId, Vec<f64>)>;
 
 impl Texts {
     /// Loads the clauses' posting lists from the tail and all segments. Errors: from the readers, naming the segment.
@@ -70,7 +70,7 @@ impl Texts {
     }
 
     /// Scores the given rows of a part by every clause, preserving their order.
-    fn of_rows(&self, place: PartId, wanted: &[u32]) -> Result<Numbers> {
+    fn of_rows(&self, place: PartId, wanted: &[u32]) -> Result<ScoreColumns> {
         let mut numbers = Vec::with_capacity(self.0.len());
         for clause in &self.0 {
             let postings = clause.postings(place)?;
@@ -89,7 +89,7 @@ impl Texts {
     }
 
     /// The query terms that a row contains.
-    pub(super) fn terms_of(&self, place: Place) -> Result<Vec<Box<str>>> {
+    pub(super) fn terms_of(&self, place: RowAddress) -> Result<Vec<Box<str>>> {
         let mut terms = BTreeSet::new();
         let (part, row) = place.part();
         for clause in &self.0 {
@@ -108,7 +108,7 @@ impl Texts {
         &self,
         compute: &BoundCompute,
         batch: &RecordBatch,
-    ) -> Vec<Option<Computed>> {
+    ) -> Vec<Option<ComputedValue>> {
         let BoundCompute::Highlight {
             attribute,
             analysis,
@@ -119,9 +119,9 @@ impl Texts {
             return vec![None; batch.num_rows()];
         };
         let clauses = self.0.iter().filter(|one| clauses.contains(&one.column));
-        let (marked, scorers): (Vec<Marked<'_>>, Vec<&Scorer>) = clauses
+        let (marked, scorers): (Vec<HighlightTerms<'_>>, Vec<&Scorer>) = clauses
             .map(|clause| {
-                let marked = Marked {
+                let marked = HighlightTerms {
                     tokens: &clause.text.tokens,
                     prefix: clause.text.prefix.as_deref(),
                 };
@@ -148,19 +148,27 @@ impl Texts {
                 _ => return None,
             };
             let found = text::highlight(analysis, &texts, is_list, &marked, *form, score);
-            Some(Computed::Fragments(found))
+            Some(ComputedValue::Fragments(found))
         };
         (0..batch.num_rows()).map(fragments).collect()
     }
 
     /// Appends score columns to the rows of a chunk.
-    pub(super) fn beside_chunk(&self, chunk: usize, batch: &RecordBatch) -> Result<RecordBatch> {
+    pub(super) fn with_chunk_scores(
+        &self,
+        chunk: usize,
+        batch: &RecordBatch,
+    ) -> Result<RecordBatch> {
         let rows: Vec<u32> = (0..batch.num_rows() as u32).collect();
         rows::with_numbers(batch, self.of_rows(PartId::Tail(chunk), &rows)?)
     }
 
     /// Appends score columns to a batch. All rows must belong to the same part.
-    pub(super) fn beside(&self, places: &[Place], batch: &RecordBatch) -> Result<RecordBatch> {
+    pub(super) fn with_scores(
+        &self,
+        places: &[RowAddress],
+        batch: &RecordBatch,
+    ) -> Result<RecordBatch> {
         let Some(first) = places.first() else {
             return Ok(batch.clone());
         };
@@ -217,7 +225,7 @@ impl Clause {
             PartId::Tail(chunk) => self.chunks.get(chunk),
             PartId::Segment(segment) => self.segments.get(segment),
         };
-        postings.ok_or_else(|| Error::internal(format!("{part:?} was not asked for its text")))
+        postings.ok_or_else(|| Error::internal(format!("{part:?} has no posting lists loaded")))
     }
 }
 

@@ -5,16 +5,16 @@ use std::sync::Arc;
 use futures::future;
 use futures::stream::{self, StreamExt, TryStreamExt};
 
-use super::choose::{Wanted, choose};
+use super::choose::{FilterUse, choose};
 use super::lost::of_segment;
-use super::scan::{self, Answered};
+use super::scan::{self, SubqueryOutput};
 use super::segment::{columns_of, kept, sparse};
 use super::source::{Part, Source};
 use super::tail::{split, visible};
 use crate::error::{Error, Result};
 use crate::filter::Verdict;
 use crate::namespace::SEGMENTS_AT_ONCE;
-use crate::query::reply::Found;
+use crate::query::reply::SubqueryResult;
 use crate::query::{BoundTotals, IndexedTotals, Totals};
 use crate::rows;
 use crate::segment::SegmentBatch;
@@ -22,8 +22,11 @@ use crate::segment::SegmentBatch;
 /// Computes aggregates over the visible rows of a source.
 ///
 /// Errors: as for a query, and `InvalidRequest` if the groups take too much memory. Cancel safe.
-pub(super) async fn run(source: &Source, plan: &Arc<BoundTotals>) -> Result<Answered<Found>> {
-    let (parts, looked) = scan::divided(source, plan.filter.as_ref());
+pub(super) async fn run(
+    source: &Source,
+    plan: &Arc<BoundTotals>,
+) -> Result<SubqueryOutput<SubqueryResult>> {
+    let (parts, stats) = scan::prune_segments(source, plan.filter.as_ref());
     let segments: Vec<_> = parts
         .into_iter()
         .map(|(part, verdict)| of_part(source, part, verdict, plan))
@@ -39,11 +42,7 @@ pub(super) async fn run(source: &Source, plan: &Arc<BoundTotals>) -> Result<Answ
     let (tail, segments) = future::try_join(of_tail(source, plan), segments).await?;
     let all = merged(source, tail, segments).await?;
     let (found, next) = source.compute.run(move || all.finish()).await??;
-    Ok(Answered {
-        found,
-        next,
-        looked,
-    })
+    Ok(SubqueryOutput { found, next, stats })
 }
 
 /// Merges on the compute pool: there may be thousands of groups.
@@ -101,7 +100,7 @@ async fn of_segment_part(
     let filter = match filter {
         None => None,
         Some(filter) => {
-            let choice = choose(&part, filter, Wanted::Totals(plan), part.plan).await?;
+            let choice = choose(&part, filter, FilterUse::Totals(plan), part.plan).await?;
             part.narrow(filter, choice.ahead()).await?
         }
     };

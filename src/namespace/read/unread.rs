@@ -11,17 +11,17 @@ use crate::types::limits;
 
 /// The segments whose index a read found at least partly unreadable.
 #[derive(Debug, Default)]
-pub(crate) struct Unread(Mutex<Met>);
+pub(crate) struct UnreadableIndexes(Mutex<IndexFailures>);
 
 #[derive(Debug, Default)]
-struct Met {
+struct IndexFailures {
     /// The first error per segment.
     errors: BTreeMap<SegmentId, Error>,
     /// Total live rows of these segments.
     rows: u64,
 }
 
-impl Unread {
+impl UnreadableIndexes {
     /// Unwraps a read of a segment's index file; `None` if the file is corrupt or missing and the documents may be scanned
     /// instead. The row limit is the same as for segments that have no index yet.
     ///
@@ -39,23 +39,23 @@ impl Unread {
         if !is_lost || error.detail("object") != Some(segment.index.path.as_str()) {
             return Err(error);
         }
-        let mut met = self.0.lock();
-        if met.errors.contains_key(&segment.id) {
+        let mut failures = self.0.lock();
+        if failures.errors.contains_key(&segment.id) {
             return Ok(None);
         }
-        let rows = met.rows.saturating_add(segment.live_rows());
+        let rows = failures.rows.saturating_add(segment.live_rows());
         if rows > limits::UNINDEXED_ROWS_MAX {
             return Err(error);
         }
-        met.rows = rows;
-        met.errors.insert(segment.id, error);
+        failures.rows = rows;
+        failures.errors.insert(segment.id, error);
         Ok(None)
     }
 
     /// Takes the recorded errors, one per segment.
     pub(super) fn take(&self) -> Vec<Error> {
-        let met = std::mem::take(&mut *self.0.lock());
-        met.errors.into_values().collect()
+        let failures = std::mem::take(&mut *self.0.lock());
+        failures.errors.into_values().collect()
     }
 }
 
@@ -76,7 +76,7 @@ mod tests {
 
     #[test]
     fn damage_of_an_index_is_done_without_up_to_as_many_rows_as_may_lack_one() {
-        let unread = Unread::default();
+        let unread = UnreadableIndexes::default();
         let (large, small) = (of(1, limits::UNINDEXED_ROWS_MAX), of(2, 1));
         assert_eq!(unread.or_documents(&large, Ok(7)).expect("read"), Some(7));
         for _ in 0..2 {
@@ -94,7 +94,7 @@ mod tests {
 
     #[test]
     fn what_is_not_damage_of_this_index_stays_an_error() {
-        let unread = Unread::default();
+        let unread = UnreadableIndexes::default();
         let one = of(1, 1);
         let others = [
             damaged("p"),

@@ -69,7 +69,7 @@ async fn interrupted(
     meanwhile: impl AsyncFnOnce(&Engine, &Engine),
 ) -> (Engine, Result<()>) {
     let bucket = memory();
-    let faulty = Arc::new(Faulty::scripted(Arc::clone(&bucket), []));
+    let faulty = Arc::new(FaultLayer::scripted(Arc::clone(&bucket), []));
     let (engine, other) = (loader(faulty.clone(), 1), loader(Arc::clone(&bucket), 2));
     let mut load = BulkLoad::new(&engine, &name());
     for batch in batches {
@@ -261,14 +261,14 @@ async fn bad_row_is_refused_at_once_and_a_new_attribute_keeps_the_order() {
 async fn any_fault_of_any_create_leaves_each_row_once() {
     use CreateFault::{Duplicate, FalseExists, Late, Lose, LoseAnswer, Refuse};
     let expected = rows(&logged(&overlapping()).await).await;
-    let healthy = Arc::new(Faulty::scripted(memory(), []));
+    let healthy = Arc::new(FaultLayer::scripted(memory(), []));
     load(&loader(healthy.clone(), 1), &overlapping())
         .await
         .expect("a load");
     for fault in [Refuse, Lose, LoseAnswer, Late, Duplicate, FalseExists] {
         for n in 1..=healthy.n_creates() {
             let bucket = memory();
-            let faulty = Arc::new(Faulty::scripted(Arc::clone(&bucket), [(n, fault)]));
+            let faulty = Arc::new(FaultLayer::scripted(Arc::clone(&bucket), [(n, fault)]));
             let loaded = load(&loader(faulty.clone(), 1), &overlapping()).await;
             assert!(loaded.is_ok(), "{fault:?} at {n}: {loaded:?}");
             faulty.deliver_late().await;
@@ -284,7 +284,7 @@ async fn any_fault_of_any_create_leaves_each_row_once() {
 #[tokio::test(start_paused = true)]
 async fn crash_after_any_create_leaves_a_prefix_that_the_same_load_completes() {
     let (bucket, batches) = (memory(), overlapping());
-    let faulty = Arc::new(Faulty::scripted(Arc::clone(&bucket), []));
+    let faulty = Arc::new(FaultLayer::scripted(Arc::clone(&bucket), []));
     let (engine, mut crashes) = (loader(faulty.clone(), 1), Vec::new());
     let mut pause = faulty.pause(Point::AfterCreate, "/wal/");
     let copy_at_each = async {

@@ -10,7 +10,7 @@ use super::*;
 use crate::format::joined;
 use crate::lsm::Policy;
 use crate::namespace::options::Compaction;
-use crate::namespace::read::together;
+use crate::namespace::read::joined_index;
 use crate::query::reply::Row;
 use crate::vector::ivf::{Assignment, MISSED};
 
@@ -202,7 +202,7 @@ async fn segments_of_one_merge_share_clusters_and_come_to_be_searched_as_one() {
 
     let is_joined = || {
         let mut segments = view.segments.iter();
-        segments.all(|reader| together(reader, attribute).is_some())
+        segments.all(|reader| joined_index(reader, attribute).is_some())
     };
     let near = |id: u64| numbers(vector(id, 7).into_iter().map(|x| x as f64));
     let of_one_segment = crate::filter::parse(&json!(["id", "Lt", 2_000])).expect("a filter");
@@ -253,7 +253,7 @@ async fn segments_of_one_merge_share_clusters_and_come_to_be_searched_as_one() {
 async fn resident_vectors_of_every_width_give_the_same_answers_without_a_read() {
     for (element, rows) in [("f32", 3_000), ("f16", 5_000), ("i8", 9_000)] {
         let bucket = memory();
-        let engine = engine_on(Arc::new(Counting::new(Arc::clone(&bucket))), 1);
+        let engine = engine_on(Arc::new(CountingLayer::new(Arc::clone(&bucket))), 1);
         // Rows without a vector come first, so that rows and vectors are numbered differently.
         tools::write(
             &engine,
@@ -340,7 +340,7 @@ async fn join(engine: &Engine) {
     let near = || numbers(vector(5, 7).into_iter().map(|x| x as f64));
     for _ in 0..30_000 {
         let mut segments = view.segments.iter();
-        if segments.all(|reader| together(reader, attribute).is_some()) {
+        if segments.all(|reader| joined_index(reader, attribute).is_some()) {
             return;
         }
         ask(engine, nearest(near(), false, everything())).await;

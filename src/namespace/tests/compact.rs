@@ -6,12 +6,12 @@ use super::tools::{by_year, copied, count_of, flush, from, handle, orphans, view
 use super::*;
 use crate::lsm::pick::Policy;
 use crate::lsm::{Entry, SegmentId};
-use crate::namespace::compact::Compacted;
+use crate::namespace::compact::CompactionReport;
 use crate::namespace::handle::View;
 use crate::runtime::clock::sleep_ms;
 use crate::store::fault::Point;
 use crate::types::document::{AttributeSpec, SchemaSpec};
-use crate::types::settings::{MergingChange, SettingsChange};
+use crate::types::settings::{MergeSettingsChange, SettingsChange};
 use crate::types::{AttributeType, ScalarType, limits};
 
 mod faults;
@@ -73,7 +73,7 @@ fn by_itself(bucket: &Arc<dyn Bucket>, seed: u64) -> (Engine, Arc<ManualClock>) 
     engine_at(bucket, seed, compaction)
 }
 
-async fn compact(engine: &Engine) -> Compacted {
+async fn compact(engine: &Engine) -> CompactionReport {
     let compacted = engine.compact(&name(), true).await;
     compacted.expect("a merge")
 }
@@ -224,10 +224,10 @@ async fn namespace_that_wants_no_merges_has_none_until_that_is_left_to_its_serve
     let bucket = memory();
     let (engine, _) = by_itself(&bucket, 1);
     let merging = |enabled: Option<bool>, max_segments: Option<u32>| SettingsChange {
-        merging: MergingChange {
+        merging: MergeSettingsChange {
             enabled: Some(enabled),
             max_segments: Some(max_segments),
-            ..MergingChange::default()
+            ..MergeSettingsChange::default()
         },
         ..SettingsChange::default()
     };

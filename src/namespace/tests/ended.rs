@@ -6,11 +6,11 @@ use crate::format::path;
 use crate::format::record::NameRecord;
 use crate::lsm::Entry;
 use crate::lsm::entry::Id16;
-use crate::lsm::state::Life;
-use crate::namespace::{GarbageCollection, Reaped, name as names};
-use crate::store::dated::Dated;
+use crate::lsm::state::Lifecycle;
+use crate::namespace::{GarbageCollection, ReapReport, name as names};
+use crate::store::dated::DatedBucket;
 use crate::store::fault::FaultRates;
-use crate::store::{Resolved, StoreKind};
+use crate::store::{Ownership, StoreKind};
 use crate::types::NamespaceId;
 
 /// An engine with the given undelete period and no background work.
@@ -35,7 +35,7 @@ async fn library(engine: &Engine) -> NamespaceId {
     super::tools::handle(engine).await.id()
 }
 
-async fn reap(engine: &Engine) -> Reaped {
+async fn reap(engine: &Engine) -> ReapReport {
     engine.reap(false).await.expect("a round")
 }
 
@@ -68,9 +68,9 @@ async fn namespace_deleted_by_mistake_comes_back_as_it_was() {
         let never = keeping(&bucket, 4, 0);
         assert_eq!(
             never.reap(true).await.expect("a dry run"),
-            Reaped::default()
+            ReapReport::default()
         );
-        assert_eq!(reap(&never).await, Reaped::default());
+        assert_eq!(reap(&never).await, ReapReport::default());
         assert_eq!(rows(&a).await, expected);
     }
     write(&b, upsert([(4, 40)])).await;
@@ -120,7 +120,7 @@ async fn namespace_past_its_grace_leaves_its_birth_and_its_end_and_the_name_is_f
         ("namespace_reaped", ErrorKind::Gone)
     );
     // The marker is deleted last.
-    assert_eq!(reap(&engine).await, Reaped::default());
+    assert_eq!(reap(&engine).await, ReapReport::default());
     assert_eq!(
         bucket
             .list(path::DROPPED, None, None)
@@ -194,7 +194,11 @@ async fn purged_namespace_goes_at_once_whatever_the_grace() {
 
 #[tokio::test]
 async fn log_of_a_namespace_that_ended_stays_over_http_until_no_node_trusts_its_proof() {
-    let dated = Arc::new(Dated::new(memory(), StoreKind::Http, 1_700_000_000_000));
+    let dated = Arc::new(DatedBucket::new(
+        memory(),
+        StoreKind::Http,
+        1_700_000_000_000,
+    ));
     let bucket = Arc::clone(&dated) as Arc<dyn Bucket>;
     let engine = keeping(&bucket, 1, 1_000);
     let id = library(&engine).await;
@@ -211,7 +215,7 @@ async fn log_of_a_namespace_that_ended_stays_over_http_until_no_node_trusts_its_
     dated.pass_ms(60 * 1_000);
     assert_eq!(reap(&engine).await.objects, slots as u64);
     assert_eq!(keys_of(&bucket, id).await.len(), 2);
-    assert_eq!(reap(&engine).await, Reaped::default());
+    assert_eq!(reap(&engine).await, ReapReport::default());
 }
 
 #[tokio::test]
@@ -223,7 +227,7 @@ async fn namespace_that_an_older_version_half_restored_ends_after_all() {
     let half = engine.registry.open_incarnation(&name(), id, 0).await;
     let half = half.expect("it opens");
     let undrop = |_| Entry::Undrop { record: None };
-    let undropped = half.commit_alone(Life::Dropped, undrop).await;
+    let undropped = half.commit_alone(Lifecycle::Dropped, undrop).await;
     undropped.expect("a commit");
     // The unnamed log is dropped again, then reaped.
     assert_eq!(reap(&engine).await.waiting, 1);
@@ -242,7 +246,9 @@ async fn namespace_that_is_pinned_stays_until_it_is_not() {
         at: namespace.view().seq,
         owner: "a test".to_owned(),
     };
-    let pinned = namespace.commit_alone(Life::Live, |_| pin.clone()).await;
+    let pinned = namespace
+        .commit_alone(Lifecycle::Live, |_| pin.clone())
+        .await;
     pinned.expect("a commit");
     engine.delete(&name()).await.expect("dropped");
     let n_keys = keys_of(&bucket, id).await.len();
@@ -252,7 +258,7 @@ async fn namespace_that_is_pinned_stays_until_it_is_not() {
     let unpin = |_| Entry::Unpin { id: Id16(7) };
     let unpinned = ended
         .expect("it opens")
-        .commit_alone(Life::Dropped, unpin)
+        .commit_alone(Lifecycle::Dropped, unpin)
         .await;
     unpinned.expect("a commit");
     assert_eq!(reap(&engine).await.namespaces, 1);
@@ -267,7 +273,7 @@ async fn ends_and_returns_on_a_store_that_fails_come_out_whole() {
         let calm = keeping(&inner, 1, u64::MAX);
         let id = library(&calm).await;
         let expected = rows(&calm).await;
-        let faulty = Faulty::new(Arc::clone(&inner), FaultRates::network(), seed);
+        let faulty = FaultLayer::new(Arc::clone(&inner), FaultRates::network(), seed);
         let faulty: Arc<dyn Bucket> = Arc::new(faulty);
         let engine = keeping(&faulty, 2, u64::MAX);
         let _ = engine.delete(&name()).await;
@@ -302,7 +308,11 @@ async fn ends_and_returns_on_a_store_that_fails_come_out_whole() {
 
 #[tokio::test]
 async fn grace_counts_from_the_last_deletion() {
-    let dated = Arc::new(Dated::new(memory(), StoreKind::Http, 1_700_000_000_000));
+    let dated = Arc::new(DatedBucket::new(
+        memory(),
+        StoreKind::Http,
+        1_700_000_000_000,
+    ));
     let bucket = Arc::clone(&dated) as Arc<dyn Bucket>;
     let engine = keeping(&bucket, 1, 10_000);
     library(&engine).await;
@@ -331,7 +341,7 @@ async fn undelete_that_died_half_way_is_finished_by_whoever_asks_next() {
     engine.delete(&name()).await.expect("dropped");
     let restored = NameRecord::Restored { namespace: id };
     let put = names::put_record(&*bucket, &name(), 3, restored).await;
-    assert_eq!(put.expect("a record"), Resolved::Ours);
+    assert_eq!(put.expect("a record"), Ownership::Ours);
     // Nodes with and without an open handle serve the same namespace.
     write(&stale, upsert([(8, 80)])).await;
     assert_eq!(rows(&engine).await.len(), expected.len() + 1);

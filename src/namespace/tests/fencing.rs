@@ -1,25 +1,25 @@
 //! Fencing of stalled flushers: concurrent commits survive, and the late commit has no effect.
 
 use super::*;
-use crate::namespace::Flushed;
+use crate::namespace::FlushOutcome;
 use crate::store::fault::{Pause, Point};
 use crate::types::{Clock, limits};
 
 /// Two engines on one bucket. The first has written documents 1 and 2, and its flush is paused at the next create whose key
 /// contains `at`.
-struct Stalled {
+struct StalledFlush {
     bucket: Arc<dyn Bucket>,
     first: Arc<Engine>,
-    flushing: tokio::task::JoinHandle<crate::error::Result<Flushed>>,
+    flushing: tokio::task::JoinHandle<crate::error::Result<FlushOutcome>>,
     pause: Pause,
     other: Engine,
     /// The second engine's clock.
     clock: Arc<ManualClock>,
 }
 
-async fn stalled_at(at: &str) -> Stalled {
+async fn stalled_at(at: &str) -> StalledFlush {
     let bucket = memory();
-    let faulty = Arc::new(Faulty::scripted(Arc::clone(&bucket), []));
+    let faulty = Arc::new(FaultLayer::scripted(Arc::clone(&bucket), []));
     // Compute threads would leave this task idle, which auto-advances the paused clock.
     let inline = |bucket, seed| World {
         compute: Arc::new(ComputePool::inline()),
@@ -42,7 +42,7 @@ async fn stalled_at(at: &str) -> Stalled {
         clock: Arc::clone(&clock) as Arc<dyn Clock>,
         ..inline(Arc::clone(&bucket), 2)
     };
-    Stalled {
+    StalledFlush {
         bucket,
         first,
         flushing,
@@ -52,7 +52,7 @@ async fn stalled_at(at: &str) -> Stalled {
     }
 }
 
-impl Stalled {
+impl StalledFlush {
     /// The other node expires the claim and flushes.
     async fn flush_by_other(&self) {
         let books = name();
@@ -64,11 +64,11 @@ impl Stalled {
             self.clock.advance_ms(limits::CLAIM_PATIENCE_MS);
         };
         let (flushed, ()) = tokio::join!(flushing, passing);
-        assert!(matches!(flushed, Ok(Flushed::Done(_))), "{flushed:?}");
+        assert!(matches!(flushed, Ok(FlushOutcome::Done(_))), "{flushed:?}");
     }
 
     /// Resumes the first flush and returns its outcome.
-    async fn wake(&mut self) -> crate::error::Result<Flushed> {
+    async fn wake(&mut self) -> crate::error::Result<FlushOutcome> {
         self.pause.release();
         (&mut self.flushing).await.expect("no panic")
     }
@@ -126,7 +126,10 @@ async fn rows_written_while_a_flush_uploads_stay_in_the_log_and_open_again() {
             .await
             .expect("a commit");
         let flushed = stalled.wake().await;
-        assert!(matches!(flushed, Ok(Flushed::Done(_))), "{at}: {flushed:?}");
+        assert!(
+            matches!(flushed, Ok(FlushOutcome::Done(_))),
+            "{at}: {flushed:?}"
+        );
         stalled.assert_rows(&[(2, 20), (3, 3)]).await;
         let described = stalled.other.describe(&name()).await.expect("described");
         assert!(

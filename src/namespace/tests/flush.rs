@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use super::tools::{by_year, count_of};
 use super::*;
 use crate::lsm::Rotation;
-use crate::namespace::{EngineOptions, Flushed};
+use crate::namespace::{EngineOptions, FlushOutcome};
 use crate::runtime::clock::sleep_ms;
 use crate::store::StoreKind;
-use crate::store::dated::Dated;
+use crate::store::dated::DatedBucket;
 use crate::types::limits;
 
 /// The expected documents, by id.
@@ -98,7 +98,7 @@ async fn flush_changes_nothing_that_a_query_sees() {
         };
         let before = answers(a.clone()).await;
         let flushed = writer.flush(&name()).await.expect("a flush");
-        assert!(matches!(flushed, Flushed::Done(_)), "round {round}");
+        assert!(matches!(flushed, FlushOutcome::Done(_)), "round {round}");
         for engine in [&a, &b, &engine_on(Arc::clone(&bucket), 10 + round)] {
             assert_eq!(rows(engine).await, expected(&model), "round {round}");
             assert_eq!(answers(engine.clone()).await, before, "round {round}");
@@ -107,7 +107,7 @@ async fn flush_changes_nothing_that_a_query_sees() {
             assert_eq!(described.unindexed_rows, 0);
         }
         let again = a.flush(&name()).await.expect("a flush");
-        assert!(matches!(again, Flushed::Nothing(_)), "round {round}");
+        assert!(matches!(again, FlushOutcome::Nothing(_)), "round {round}");
     }
 }
 
@@ -222,7 +222,7 @@ async fn open_after_a_flush_reads_no_row() {
     }
     engine.flush(&name()).await.expect("a flush");
     engine.finish().await;
-    let counting = Arc::new(Counting::new(Arc::clone(&bucket)));
+    let counting = Arc::new(CountingLayer::new(Arc::clone(&bucket)));
     let cold = engine_on(counting.clone(), 2);
     let described = cold.describe(&name()).await.expect("described");
     assert_eq!(described.rows, 50);
@@ -308,7 +308,7 @@ async fn log_on_azure_outlives_the_longest_token() {
 }
 
 async fn truncates_behind(url: &'static str, hours: i64) {
-    let dated = Arc::new(Dated::new(memory(), StoreKind::Http, 1_700_000_000_000).named(url));
+    let dated = Arc::new(DatedBucket::new(memory(), StoreKind::Http, 1_700_000_000_000).named(url));
     let bucket = Arc::clone(&dated) as Arc<dyn Bucket>;
     let options = small_blocks();
     let mut model = Model::new();
@@ -332,7 +332,11 @@ async fn truncates_behind(url: &'static str, hours: i64) {
 
 #[tokio::test]
 async fn log_of_a_namespace_left_alone_is_deleted_by_a_later_look() {
-    let dated = Arc::new(Dated::new(memory(), StoreKind::Http, 1_700_000_000_000));
+    let dated = Arc::new(DatedBucket::new(
+        memory(),
+        StoreKind::Http,
+        1_700_000_000_000,
+    ));
     let bucket = Arc::clone(&dated) as Arc<dyn Bucket>;
     let options = small_blocks();
     let mut model = Model::new();
@@ -355,7 +359,7 @@ async fn log_of_a_namespace_left_alone_is_deleted_by_a_later_look() {
         .await
         .expect("a put");
     let looker = engine_with(Arc::clone(&bucket), 2, options);
-    let look = async || looker.look_for_waiting(&name()).await.expect("a look");
+    let look = async || looker.find_unflushed(&name()).await.expect("a look");
     assert_eq!(look().await, None);
     assert!(slots().await >= loaded, "not within the hour");
     // Floors within one minute share the first one's marker, so the last has to wait twice.
@@ -419,7 +423,7 @@ async fn flush_that_cannot_succeed_lets_the_log_grow_no_more() {
 
 #[tokio::test(start_paused = true)]
 async fn idle_namespace_is_flushed_once_and_then_asks_nothing() {
-    let bucket = Arc::new(Counting::new(memory()));
+    let bucket = Arc::new(CountingLayer::new(memory()));
     let mut world = world_on(bucket.clone(), 1);
     world.compute = Arc::new(ComputePool::inline());
     let engine = Engine::new(world, EngineOptions::default());
@@ -447,7 +451,7 @@ async fn flush_with_a_fault_at_each_create_loses_nothing() {
         for fault in [Refuse, Lose, LoseAnswer, Late, Duplicate, FalseExists] {
             let inner = memory();
             let faulty: Arc<dyn Bucket> =
-                Arc::new(Faulty::scripted(Arc::clone(&inner), [(nth, fault)]));
+                Arc::new(FaultLayer::scripted(Arc::clone(&inner), [(nth, fault)]));
             let engine = engine_on(faulty, 1);
             engine
                 .write(&name(), upsert([(1, 1), (2, 2)]), None)
@@ -504,7 +508,7 @@ async fn claim_of_a_dead_flusher_is_taken_back_after_its_patience() {
     // Creates: birth record, first slot, name, write, claim; the documents never come, nor the abort.
     let inner = memory();
     let script = (6..30).map(|nth| (nth, CreateFault::Refuse));
-    let faulty: Arc<dyn Bucket> = Arc::new(Faulty::scripted(Arc::clone(&inner), script));
+    let faulty: Arc<dyn Bucket> = Arc::new(FaultLayer::scripted(Arc::clone(&inner), script));
     let dead = engine_on(faulty, 1);
     dead.write(&name(), upsert([(1, 1)]), None)
         .await
@@ -526,7 +530,7 @@ async fn claim_of_a_dead_flusher_is_taken_back_after_its_patience() {
         clock.advance_ms(1);
     };
     let (flushed, ()) = tokio::join!(flushing, passing);
-    assert!(matches!(flushed, Ok(Flushed::Done(_))), "{flushed:?}");
+    assert!(matches!(flushed, Ok(FlushOutcome::Done(_))), "{flushed:?}");
     assert_eq!(rows(&engine_on(inner, 3)).await, [(1, 1)]);
 }
 

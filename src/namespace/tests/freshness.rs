@@ -7,9 +7,9 @@ use futures::future::{Either, select};
 
 use super::{engine_on, engine_with, memory, name, rows, upsert};
 use crate::namespace::{Engine, EngineOptions};
-use crate::store::count::Counting;
-use crate::store::dated::Dated;
-use crate::store::fault::{FaultRates, Faulty, Point};
+use crate::store::count::CountingLayer;
+use crate::store::dated::DatedBucket;
+use crate::store::fault::{FaultLayer, FaultRates, Point};
 use crate::store::{Bucket, StoreKind};
 
 const BEGIN_MS: i64 = 1_700_000_000_000;
@@ -18,17 +18,21 @@ const MINUTE_MS: i64 = 60 * SECOND_MS;
 
 /// A store with a clock and request counting, and its layers.
 struct Store {
-    dated: Arc<Dated>,
-    faulty: Arc<Faulty>,
-    counting: Arc<Counting>,
+    dated: Arc<DatedBucket>,
+    faulty: Arc<FaultLayer>,
+    counting: Arc<CountingLayer>,
 }
 
 impl Store {
     fn of(kind: StoreKind) -> Self {
-        let dated = Arc::new(Dated::new(memory(), kind, BEGIN_MS));
+        let dated = Arc::new(DatedBucket::new(memory(), kind, BEGIN_MS));
         let quiet = FaultRates::default();
-        let faulty = Arc::new(Faulty::new(Arc::clone(&dated) as Arc<dyn Bucket>, quiet, 1));
-        let counting = Arc::new(Counting::new(Arc::clone(&faulty) as Arc<dyn Bucket>));
+        let faulty = Arc::new(FaultLayer::new(
+            Arc::clone(&dated) as Arc<dyn Bucket>,
+            quiet,
+            1,
+        ));
+        let counting = Arc::new(CountingLayer::new(Arc::clone(&faulty) as Arc<dyn Bucket>));
         Self {
             dated,
             faulty,

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use super::tools::{by_year, copied, count_of, flush, from, orphans, view, write};
 use super::*;
-use crate::index::Indexed;
-use crate::query::request::{Aggregate, Ask, Fold, GroupBy, Paging, Questions};
+use crate::index::IndexCoverage;
+use crate::query::request::{Aggregate, Fold, GroupBy, Paging, QueryRequest, Subquery};
 use crate::runtime::clock::sleep_ms;
 use crate::store::fault::Point;
 use crate::types::document::{AttributeSpec, DeleteByFilter, SchemaSpec};
@@ -55,7 +55,7 @@ async fn library(engine: &Engine) {
     write(engine, delete(&[125])).await;
 }
 
-fn counts() -> Questions {
+fn counts() -> QueryRequest {
     let asked = Aggregate {
         offset: 0,
         folds: vec![("n".to_owned(), Fold::Count)],
@@ -68,9 +68,9 @@ fn counts() -> Questions {
         paging: Paging::Off,
         filter: None,
     };
-    Questions {
-        asks: vec![Ask::Totals(asked)],
-        ..Questions::from(all())
+    QueryRequest {
+        asks: vec![Subquery::Totals(asked)],
+        ..QueryRequest::from(all())
     }
 }
 
@@ -92,7 +92,7 @@ async fn lacking(engine: &Engine) -> usize {
     let mut lacking = 0;
     for reader in view.segments.iter() {
         let footer = reader.footer().await.expect("a footer");
-        lacking += usize::from(matches!(footer.indexed(year.id), Indexed::Not));
+        lacking += usize::from(matches!(footer.indexed(year.id), IndexCoverage::Not));
     }
     assert_eq!(year.filterable && lacking > 0, view.lacks_index());
     lacking
@@ -133,7 +133,7 @@ async fn attribute_made_filterable_is_indexed_by_itself_and_answers_stay() {
     let files = count_of(&*bucket, ".idx").await;
     assert_eq!(files, 3 + 3);
     orphans(&bucket).await;
-    let asked = Arc::new(Counting::new(Arc::clone(&bucket)));
+    let asked = Arc::new(CountingLayer::new(Arc::clone(&bucket)));
     let (idle, _) = engine_at(&(Arc::clone(&asked) as Arc<dyn Bucket>), 4);
     answers(&idle).await;
     assert_eq!(asked.snapshot().create, 0, "nothing is left to do");
@@ -152,7 +152,7 @@ async fn index_that_a_dead_engine_left_is_built_by_the_next_that_is_asked() {
         // Creates of the schema, the claim, the index file, the commit.
         let from = if lost == "the commit" { 4 } else { 3 };
         let script = (from..90).map(|nth| (nth, CreateFault::Refuse));
-        let faulty = Faulty::scripted(Arc::clone(&bucket), script);
+        let faulty = FaultLayer::scripted(Arc::clone(&bucket), script);
         let (dead, _) = engine_at(&(Arc::new(faulty) as Arc<dyn Bucket>), 2);
         make_filterable(&dead).await;
         sleep_ms(SETTLED_MS).await;
@@ -198,7 +198,7 @@ async fn build_with_a_fault_at_each_create_ends_and_changes_no_answer() {
         for fault in [Refuse, Lose, LoseAnswer, Late, Duplicate, FalseExists] {
             let context = format!("create {nth} {fault:?}");
             let inner = copied(&bucket).await;
-            let faulty = Arc::new(Faulty::scripted(Arc::clone(&inner), [(nth, fault)]));
+            let faulty = Arc::new(FaultLayer::scripted(Arc::clone(&inner), [(nth, fault)]));
             let (engine, clock) = engine_at(&(faulty.clone() as Arc<dyn Bucket>), 2);
             assert_eq!(answers(&engine).await, expected, "{context}");
             for _ in 0..3 {
@@ -222,7 +222,11 @@ async fn build_with_a_fault_at_each_create_ends_and_changes_no_answer() {
 #[tokio::test(start_paused = true)]
 async fn flush_while_an_index_is_built_applies_as_the_build_does() {
     let bucket = memory();
-    let faulty = Arc::new(Faulty::new(Arc::clone(&bucket), FaultRates::default(), 0));
+    let faulty = Arc::new(FaultLayer::new(
+        Arc::clone(&bucket),
+        FaultRates::default(),
+        0,
+    ));
     let (engine, _) = engine_at(&(faulty.clone() as Arc<dyn Bucket>), 1);
     library(&engine).await;
     let pause = faulty.pause(Point::BeforeCreate, ".idx");
@@ -248,7 +252,11 @@ async fn flush_while_an_index_is_built_applies_as_the_build_does() {
 #[tokio::test(start_paused = true)]
 async fn builds_of_two_engines_for_one_segment_come_to_one() {
     let bucket = memory();
-    let faulty = Arc::new(Faulty::new(Arc::clone(&bucket), FaultRates::default(), 0));
+    let faulty = Arc::new(FaultLayer::new(
+        Arc::clone(&bucket),
+        FaultRates::default(),
+        0,
+    ));
     let (slow, slow_clock) = engine_at(&(faulty.clone() as Arc<dyn Bucket>), 1);
     library(&slow).await;
     let pause = faulty.pause(Point::AfterCreate, ".idx");
@@ -281,7 +289,11 @@ async fn builds_of_two_engines_for_one_segment_come_to_one() {
 async fn attribute_that_goes_while_its_index_is_built_harms_nothing() {
     for drops in [true, false] {
         let bucket = memory();
-        let faulty = Arc::new(Faulty::new(Arc::clone(&bucket), FaultRates::default(), 0));
+        let faulty = Arc::new(FaultLayer::new(
+            Arc::clone(&bucket),
+            FaultRates::default(),
+            0,
+        ));
         let (engine, _) = engine_at(&(faulty.clone() as Arc<dyn Bucket>), 1);
         library(&engine).await;
         let pause = faulty.pause(Point::BeforeCreate, ".idx");
@@ -407,9 +419,9 @@ async fn query_that_would_look_at_too_many_rows_one_by_one_is_refused_until_the_
     }
     // Queries that do not need the index succeed.
     engine.query(&name(), few(all())).await.expect("a reply");
-    let explained = Questions {
+    let explained = QueryRequest {
         explain: true,
-        ..Questions::from(few(from(3)))
+        ..QueryRequest::from(few(from(3)))
     };
     engine.ask(&name(), &explained).await.expect("a plan");
     // One row fewer is within the limit.

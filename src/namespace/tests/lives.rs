@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::store::StoreKind;
-use crate::store::case_folding::CaseFolding;
+use crate::store::case_folding::CaseInsensitiveBucket;
 use crate::store::fault::Point;
 
 #[tokio::test]
@@ -32,7 +32,7 @@ async fn eventual_read_counts_staleness_from_the_beginning_of_a_slow_open() {
         .write(&name(), upsert([(1, 1)]), None)
         .await
         .expect("a commit");
-    let faulty = Arc::new(Faulty::scripted(bucket, []));
+    let faulty = Arc::new(FaultLayer::scripted(bucket, []));
     let clock = Arc::new(ManualClock::new(Timestamp(0)));
     let world = World {
         bucket: Arc::clone(&faulty) as _,
@@ -72,7 +72,7 @@ async fn eventual_read_counts_staleness_from_the_beginning_of_a_slow_open() {
 
 #[tokio::test]
 async fn name_that_a_file_system_folds_onto_another_is_refused_and_changes_nothing() {
-    let engine = engine_on(Arc::new(CaseFolding::new(StoreKind::Local)), 1);
+    let engine = engine_on(Arc::new(CaseInsensitiveBucket::new(StoreKind::Local)), 1);
     tools::write(&engine, upsert([(1, 1)])).await;
     let other = NamespaceName::parse(&name().as_str().to_uppercase()).expect("a name");
     for outcome in [

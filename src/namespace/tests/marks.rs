@@ -37,7 +37,7 @@ async fn damaged(bucket: &Arc<dyn Bucket>) -> String {
 async fn damage_is_marked_once_and_told_by_health_and_metrics() {
     let bucket = memory();
     let key = damaged(&bucket).await;
-    let counting = Arc::new(Counting::new(Arc::clone(&bucket)));
+    let counting = Arc::new(CountingLayer::new(Arc::clone(&bucket)));
     let engine = engine_on(Arc::clone(&counting) as Arc<dyn Bucket>, 2);
     assert_eq!(engine.health().await.quarantined_objects, 0);
     for _ in 0..5 {
@@ -76,7 +76,7 @@ async fn marker_that_cannot_be_written_hides_nothing() {
     let bucket = memory();
     let key = damaged(&bucket).await;
     let script = (1..=10).map(|n| (n, CreateFault::Refuse));
-    let faulty = Arc::new(Faulty::scripted(Arc::clone(&bucket), script));
+    let faulty = Arc::new(FaultLayer::scripted(Arc::clone(&bucket), script));
     let engine = engine_on(Arc::clone(&faulty) as Arc<dyn Bucket>, 2);
     for _ in 0..3 {
         let error = engine.query(&name(), all()).await.expect_err("damaged");

@@ -1,7 +1,7 @@
 //! Cold open cost: requests and bytes scale with the tail and the segment count, not the row count.
 
 use super::*;
-use crate::namespace::Flushed;
+use crate::namespace::FlushOutcome;
 use crate::types::{WalSeq, limits};
 
 const SEGMENTS: i64 = 4;
@@ -9,21 +9,21 @@ const SEGMENTS: i64 = 4;
 const TAIL: i64 = 3;
 
 /// A namespace of four segments with a tail, whose documents are newer than the segments' by id and year.
-struct Stored {
-    bucket: Arc<Counting>,
+struct Fixture {
+    bucket: Arc<CountingLayer>,
     flushed: WalSeq,
 }
 
-impl Stored {
+impl Fixture {
     async fn of(rows_each: i64) -> Self {
-        let bucket = Arc::new(Counting::new(memory()));
+        let bucket = Arc::new(CountingLayer::new(memory()));
         let engine = engine_on(Arc::clone(&bucket) as Arc<dyn Bucket>, 1);
         let mut flushed = WalSeq(0);
         for n in 0..SEGMENTS {
             let rows = (0..rows_each).map(|row| (n * rows_each + row, n));
             let written = engine.write(&name(), upsert(rows), None).await;
             written.expect("a commit");
-            let Flushed::Done(seq) = engine.flush(&name()).await.expect("a flush") else {
+            let FlushOutcome::Done(seq) = engine.flush(&name()).await.expect("a flush") else {
                 panic!("nothing was flushed");
             };
             flushed = seq;
@@ -88,7 +88,7 @@ fn footers_and_pages(cost: &StoreCounts) -> u64 {
 async fn cold_open_costs_names_state_and_tail_whatever_the_rows() {
     let mut costs = Vec::new();
     for rows_each in [10, 10_000] {
-        let stored = Stored::of(rows_each).await;
+        let stored = Fixture::of(rows_each).await;
         let engine = stored.engine();
         // The proof from opening is fresh enough for the query.
         let (open, seq) = stored.cost(&engine, newest(), TAIL as usize).await;
@@ -123,7 +123,7 @@ async fn cold_open_costs_names_state_and_tail_whatever_the_rows() {
 
 #[tokio::test]
 async fn cold_open_without_a_hint_costs_a_listing_and_the_newest_manifest_more() {
-    let stored = Stored::of(10).await;
+    let stored = Fixture::of(10).await;
     let (with, _) = stored.cost(&stored.engine(), newest(), TAIL as usize).await;
     let hint = path::name_hint(&name());
     stored.bucket.delete(&hint).await.expect("it is gone");
@@ -135,7 +135,7 @@ async fn cold_open_without_a_hint_costs_a_listing_and_the_newest_manifest_more()
 
 #[tokio::test]
 async fn first_query_beside_touched_ids_looks_them_up_in_segments_that_may_have_them() {
-    let stored = Stored::of(2_000).await;
+    let stored = Fixture::of(2_000).await;
     let writer = stored.engine();
     // One document of the second segment is written again, one of the third is deleted.
     let written = writer.write(&name(), upsert([(2_500, 100)]), None).await;

@@ -4,18 +4,18 @@ use super::tools::{by_year, count_of, flush, write};
 use super::*;
 use crate::lsm::Rotation;
 use crate::query::cursor::Cursor;
-use crate::query::reply::Answers;
-use crate::query::request::{Aggregate, AsOf, Ask, Fold, GroupBy, Paging, Questions};
+use crate::query::reply::QueryResponse;
+use crate::query::request::{Aggregate, AsOf, Fold, GroupBy, Paging, QueryRequest, Subquery};
 use crate::types::WalSeq;
 
-fn page(query: Query, limit: usize, cursor: Option<Cursor>) -> Questions {
+fn page(query: Query, limit: usize, cursor: Option<Cursor>) -> QueryRequest {
     let paging = match &cursor {
         None => Paging::First,
         Some(cursor) => Paging::After(Arc::clone(&cursor.place)),
     };
-    Questions {
+    QueryRequest {
         as_of: cursor.map(|cursor| cursor.as_of()),
-        ..Questions::from(Query {
+        ..QueryRequest::from(Query {
             limit,
             paging,
             ..query
@@ -23,17 +23,17 @@ fn page(query: Query, limit: usize, cursor: Option<Cursor>) -> Questions {
     }
 }
 
-fn at(query: Query, seq: WalSeq) -> Questions {
-    Questions {
+fn at(query: Query, seq: WalSeq) -> QueryRequest {
+    QueryRequest {
         as_of: Some(AsOf {
             seq,
             namespace: None,
         }),
-        ..Questions::from(query)
+        ..QueryRequest::from(query)
     }
 }
 
-fn ids(answers: Answers) -> Vec<u64> {
+fn ids(answers: QueryResponse) -> Vec<u64> {
     let rows = crate::query::reply::Reply::from(answers).rows;
     let id = |row: crate::query::reply::Row| match row.id {
         DocId::Uint(id) => id,
@@ -101,9 +101,9 @@ async fn pages_are_of_one_state_whatever_is_written_between_them() {
 async fn pages_of_groups_are_of_one_state() {
     let engine = engine_on(memory(), 1);
     library(&engine).await;
-    let ask = |limit, cursor: Option<Cursor>, paging| Questions {
+    let ask = |limit, cursor: Option<Cursor>, paging| QueryRequest {
         as_of: cursor.map(|cursor| cursor.as_of()),
-        asks: vec![Ask::Totals(Aggregate {
+        asks: vec![Subquery::Totals(Aggregate {
             offset: 0,
             folds: vec![("n".to_owned(), Fold::Count)],
             groups: vec![GroupBy {
@@ -115,10 +115,10 @@ async fn pages_of_groups_are_of_one_state() {
             paging,
             filter: None,
         })],
-        ..Questions::from(all())
+        ..QueryRequest::from(all())
     };
-    let groups = |answers: &Answers| match answers.found.as_slice() {
-        [crate::query::reply::Found::Groups { groups, .. }] => groups.clone(),
+    let groups = |answers: &QueryResponse| match answers.found.as_slice() {
+        [crate::query::reply::SubqueryResult::Groups { groups, .. }] => groups.clone(),
         other => panic!("no groups: {other:?}"),
     };
     let everything = engine.ask(&name(), &ask(100, None, Paging::Off)).await;
@@ -271,11 +271,11 @@ async fn log_of_the_history_stays_and_goes_with_the_next_look_once_that_is_over(
         async move { reader.ask(&name(), &at(all(), seq)).await }
     };
     assert_eq!(ids(past(2).await.expect("it is kept")), before);
-    writer.look_for_waiting(&name()).await.expect("a look");
+    writer.find_unflushed(&name()).await.expect("a look");
     assert_eq!(slots().await, n_slots, "nothing may go yet");
     // Much later.
     clock.advance_ms(1 << 50);
-    writer.look_for_waiting(&name()).await.expect("a look");
+    writer.find_unflushed(&name()).await.expect("a look");
     assert!(slots().await < n_slots / 2, "of {n_slots}");
     let error = past(3).await.expect_err("it is over");
     assert_eq!(error.code(), "state_not_retained");

@@ -5,9 +5,9 @@ use serde_json::json;
 use super::json::{schema, upsert_json};
 use super::replaced::{halved, reader};
 use super::*;
-use crate::query::reply::{Found, Group, Total};
+use crate::query::reply::{Group, SubqueryResult, Total};
 use crate::query::request::{
-    Aggregate, Ask, Fold, GroupBy, LimitPer, OrderKey, Paging, Questions, Recall,
+    Aggregate, Fold, GroupBy, LimitPer, OrderKey, Paging, QueryRequest, Recall, Subquery,
 };
 use crate::types::WalSeq;
 
@@ -19,7 +19,7 @@ async fn write(engine: &Engine, id: i64) {
 /// Runs a full read and returns its row count, seq and store requests.
 async fn read(
     engine: &Engine,
-    counting: &Counting,
+    counting: &CountingLayer,
     consistency: Consistency,
 ) -> (usize, WalSeq, u64) {
     let before = counting.snapshot();
@@ -35,7 +35,7 @@ async fn read(
 #[tokio::test]
 async fn session_read_asks_the_store_only_until_it_knows_the_state_it_names() {
     let bucket = memory();
-    let counting = Arc::new(Counting::new(Arc::clone(&bucket)));
+    let counting = Arc::new(CountingLayer::new(Arc::clone(&bucket)));
     let writer = engine_on(bucket, 1);
     let other = engine_on(Arc::clone(&counting) as Arc<dyn Bucket>, 2);
     write(&writer, 1).await;
@@ -64,7 +64,7 @@ async fn session_read_asks_the_store_only_until_it_knows_the_state_it_names() {
 #[tokio::test]
 async fn eventual_read_asks_the_store_once_what_it_knows_is_too_old() {
     let bucket = memory();
-    let counting = Arc::new(Counting::new(Arc::clone(&bucket)));
+    let counting = Arc::new(CountingLayer::new(Arc::clone(&bucket)));
     let writer = engine_on(bucket, 1);
     let clock = Arc::new(ManualClock::new(Timestamp(1_700_000_000_000)));
     let world = World {
@@ -103,14 +103,14 @@ async fn questions_of_a_request_are_of_one_state_though_a_write_lands_between() 
         paging: Paging::Off,
         filter: None,
     };
-    let asked = Questions {
+    let asked = QueryRequest {
         asks: vec![
-            Ask::Rows(all()),
-            Ask::Totals(count.clone()),
-            Ask::Rows(all()),
-            Ask::Totals(count),
+            Subquery::Rows(all()),
+            Subquery::Totals(count.clone()),
+            Subquery::Rows(all()),
+            Subquery::Totals(count),
         ],
-        ..Questions::from(all())
+        ..QueryRequest::from(all())
     };
     // At this point the state is chosen but its data is not yet read.
     let lands_between = async {
@@ -124,8 +124,8 @@ async fn questions_of_a_request_are_of_one_state_though_a_write_lands_between() 
     let answers = answers.expect("answers");
     assert_eq!(answers.coverage.as_of_seq, strong.coverage.as_of_seq);
     let counts = answers.found.into_iter().map(|found| match found {
-        Found::Rows(rows) => rows.len(),
-        Found::Totals(totals) => match totals.as_slice() {
+        SubqueryResult::Rows(rows) => rows.len(),
+        SubqueryResult::Totals(totals) => match totals.as_slice() {
             [(_, Total::Integer(count))] => usize::try_from(*count).expect("a small count"),
             other => panic!("other numbers: {other:?}"),
         },
@@ -166,12 +166,12 @@ async fn recall_searches_by_vectors_of_live_documents_for_those_the_filter_keeps
         with_truth: true,
         seed: 5,
     };
-    let asked = Questions {
-        asks: vec![Ask::Recall(recall)],
-        ..Questions::from(all())
+    let asked = QueryRequest {
+        asks: vec![Subquery::Recall(recall)],
+        ..QueryRequest::from(all())
     };
     let answers = engine.ask(&name(), &asked).await.expect("an answer");
-    let [Found::Recall(report)] = answers.found.as_slice() else {
+    let [SubqueryResult::Recall(report)] = answers.found.as_slice() else {
         panic!("another answer: {answers:?}");
     };
     let figures = (report.recall, report.exhaustive_count, report.ann_count);
@@ -278,13 +278,13 @@ async fn plan_over_dead_rows_tells_them_from_live_ones() {
             engine.flush(&name()).await.expect("a flush");
         }
     }
-    let asked = Questions {
+    let asked = QueryRequest {
         explain: true,
         plan: None,
-        ..Questions::from(all())
+        ..QueryRequest::from(all())
     };
     let answers = engine.ask(&name(), &asked).await.expect("an answer");
-    let [Found::Plan(plan)] = answers.found.as_slice() else {
+    let [SubqueryResult::Plan(plan)] = answers.found.as_slice() else {
         panic!("another answer: {answers:?}");
     };
     for part in [
@@ -359,12 +359,12 @@ async fn groups_of_zeros_of_either_sign_are_one() {
                 paging: Paging::Off,
                 filter: None,
             };
-            let asked = Questions {
-                asks: vec![Ask::Totals(asked)],
-                ..Questions::from(all())
+            let asked = QueryRequest {
+                asks: vec![Subquery::Totals(asked)],
+                ..QueryRequest::from(all())
             };
             let answers = engine.ask(&name(), &asked).await.expect("an answer");
-            let [Found::Groups { groups, .. }] = answers.found.as_slice() else {
+            let [SubqueryResult::Groups { groups, .. }] = answers.found.as_slice() else {
                 panic!("another answer: {answers:?}");
             };
             let group = Group {

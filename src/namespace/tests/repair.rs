@@ -10,7 +10,7 @@ use super::json::{documents, schema};
 use super::tools::{copied, count_of, flush, orphans, view, write};
 use super::*;
 use crate::format::segment::SUM_BLOCK_BYTES;
-use crate::query::request::{Aggregate, Ask, Fold, GroupBy, Questions, ScoreExpr};
+use crate::query::request::{Aggregate, Fold, GroupBy, QueryRequest, ScoreExpr, Subquery};
 use crate::runtime::clock::sleep_ms;
 use crate::store::fault::Point;
 use crate::types::document::DeleteByFilter;
@@ -76,7 +76,7 @@ fn filtered(filter: serde_json::Value) -> Query {
 }
 
 /// Queries that read every section of an index that queries read.
-fn battery() -> Vec<Questions> {
+fn battery() -> Vec<QueryRequest> {
     let by = |attribute: &str, descending| Query {
         rank_by: RankBy::Order(vec![crate::query::request::OrderKey {
             attribute: attribute.to_owned(),
@@ -85,7 +85,7 @@ fn battery() -> Vec<Questions> {
         limit: 30,
         ..all()
     };
-    let mut asked: Vec<Questions> = [
+    let mut asked: Vec<QueryRequest> = [
         filtered(json!(["year", "Gte", 980])),
         filtered(json!(["title", "Eq", "t400"])),
         filtered(json!(["title", "Gt", "t39"])),
@@ -102,11 +102,11 @@ fn battery() -> Vec<Questions> {
         by("at", true),
         all(),
     ]
-    .map(Questions::from)
+    .map(QueryRequest::from)
     .into();
     let words = [("w3", 1.0), ("w17", 0.25), ("all", 1.0)];
     let words = words.map(|(word, weight)| (Arc::from(word), RawValue::Float(weight)));
-    asked.push(Questions::from(Query {
+    asked.push(QueryRequest::from(Query {
         rank_by: RankBy::Score(ScoreExpr::Sparse {
             attribute: "words".to_owned(),
             vector: RawValue::Object(words.into()),
@@ -116,7 +116,7 @@ fn battery() -> Vec<Questions> {
     }));
     // Search all rows through clusters, and a few rows without them.
     for among in [all(), filtered(json!(["tags", "Contains", "a7"]))] {
-        asked.push(Questions::from(Query {
+        asked.push(QueryRequest::from(Query {
             rank_by: RankBy::Vector {
                 attribute: "vector".to_owned(),
                 vector: RawValue::Numbers {
@@ -134,8 +134,8 @@ fn battery() -> Vec<Questions> {
         attribute: attribute.to_owned(),
         each: false,
     });
-    asked.push(Questions {
-        asks: vec![Ask::Totals(Aggregate {
+    asked.push(QueryRequest {
+        asks: vec![Subquery::Totals(Aggregate {
             offset: 0,
             folds: vec![("n".to_owned(), Fold::Count)],
             groups: groups[..1].to_vec(),
@@ -143,7 +143,7 @@ fn battery() -> Vec<Questions> {
             paging: Paging::Off,
             filter: None,
         })],
-        ..Questions::from(all())
+        ..QueryRequest::from(all())
     });
     asked
 }
@@ -399,7 +399,11 @@ async fn repair_by_two_engines_while_rows_go_comes_to_one_index() {
     let (key, sections) = sections(&writer).await;
     let (_, column) = &sections[1];
     flip(&inner, &key, column.end - 1).await;
-    let faulty = Arc::new(Faulty::new(Arc::clone(&inner), FaultRates::default(), 0));
+    let faulty = Arc::new(FaultLayer::new(
+        Arc::clone(&inner),
+        FaultRates::default(),
+        0,
+    ));
     let (slow, _) = engine_at(&(faulty.clone() as Arc<dyn Bucket>), 3);
     let pause = faulty.pause(Point::BeforeCreate, ".idx");
     answers(&slow).await;

@@ -47,15 +47,19 @@ async fn replace_bitmap(engine: &Engine, bucket: &Arc<dyn Bucket>, id: i64) {
 }
 
 pub(super) struct Reader {
-    faulty: Arc<Faulty>,
-    counting: Arc<Counting>,
+    faulty: Arc<FaultLayer>,
+    counting: Arc<CountingLayer>,
     pub(super) engine: Engine,
 }
 
 /// A reader with pausable, counted requests. It has opened the namespace but no segment.
 pub(super) async fn reader(bucket: &Arc<dyn Bucket>) -> Reader {
-    let faulty = Arc::new(Faulty::new(Arc::clone(bucket), FaultRates::default(), 0));
-    let counting = Arc::new(Counting::new(Arc::clone(&faulty) as Arc<dyn Bucket>));
+    let faulty = Arc::new(FaultLayer::new(
+        Arc::clone(bucket),
+        FaultRates::default(),
+        0,
+    ));
+    let counting = Arc::new(CountingLayer::new(Arc::clone(&faulty) as Arc<dyn Bucket>));
     let engine = engine_on(Arc::clone(&counting) as Arc<dyn Bucket>, 2);
     let found = engine.registry.find(&name()).await.expect("an answer");
     assert!(found.is_some());

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::error::Error;
-use crate::store::Listed;
+use crate::store::ListEntry;
 
 async fn flushed(bucket: &Arc<dyn Bucket>) -> Engine {
     let engine = engine_on(Arc::clone(bucket), 1);
@@ -32,7 +32,7 @@ fn from(year: i64) -> Query {
 
 async fn files(bucket: &Arc<dyn Bucket>, end: &str) -> Vec<String> {
     let listed = bucket.list("", None, None).await.expect("a list");
-    let keys = listed.into_iter().map(|Listed { key, .. }| key);
+    let keys = listed.into_iter().map(|ListEntry { key, .. }| key);
     keys.filter(|key| key.ends_with(end)).collect()
 }
 
@@ -44,7 +44,7 @@ async fn segment_of_few_values_is_passed_over_for_a_value_between_them() {
     let written = engine.write(&name(), upsert(years), None).await;
     written.expect("a commit");
     engine.flush(&name()).await.expect("a flush");
-    let counting = Arc::new(Counting::new(Arc::clone(&bucket)));
+    let counting = Arc::new(CountingLayer::new(Arc::clone(&bucket)));
     let cold = engine_on(Arc::clone(&counting) as Arc<dyn Bucket>, 2);
     cold.query(&name(), from(2_000)).await.expect("a reply");
     for (year, expected, passed_over) in [(1_925, 0, true), (1_950, 25, false)] {
@@ -84,7 +84,7 @@ async fn coverage_of_segments_and_tail_counts_each_live_row_once() {
     assert_eq!((seen.segments_searched, seen.segments_pruned), (0, 1));
 
     // On a cold node, the reads to open the namespace count towards the query.
-    let counting = Arc::new(Counting::new(Arc::clone(&bucket)));
+    let counting = Arc::new(CountingLayer::new(Arc::clone(&bucket)));
     let cold = engine_on(Arc::clone(&counting) as Arc<dyn Bucket>, 2);
     cold.query(&name(), from(1_990)).await.expect("a reply");
     let before = counting.snapshot();
@@ -111,7 +111,7 @@ async fn query_of_an_object_that_the_newest_state_refers_to_and_is_gone_is_corru
             panic!("one segment: {paths:?}");
         };
         bucket.delete(path).await.expect("it is gone");
-        let counting = Arc::new(Counting::new(Arc::clone(&bucket)));
+        let counting = Arc::new(CountingLayer::new(Arc::clone(&bucket)));
         let cold = engine_on(Arc::clone(&counting) as Arc<dyn Bucket>, 2);
         cold.query(&name(), from(3_000))
             .await
@@ -196,7 +196,7 @@ async fn scan_above_the_cache_costs_the_same_each_time_and_leaves_what_rows_were
     let first_rows = Query { limit: 5, ..all() };
     // The cache fits everything, or only the blocks needed to fetch rows.
     for (cache_bytes, fits) in [(8 << 20, true), (1_400 << 10, false)] {
-        let counting = Arc::new(Counting::new(Arc::clone(&bucket)));
+        let counting = Arc::new(CountingLayer::new(Arc::clone(&bucket)));
         let options = EngineOptions {
             cache_bytes,
             ..EngineOptions::default()

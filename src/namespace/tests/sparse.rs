@@ -6,7 +6,7 @@ use super::json::{ask, schema};
 use super::*;
 use crate::query::reply::Dist;
 use crate::query::request::{LimitPer, ScoreExpr};
-use crate::store::Listed;
+use crate::store::ListEntry;
 
 /// Hashes two numbers.
 fn mixed(a: u64, b: u64) -> u64 {
@@ -146,7 +146,7 @@ async fn ranking_by_a_sparse_vector_is_the_same_in_segments_as_in_the_tail() {
 /// The bytes of a column in the only Parquet file of a bucket.
 async fn column_bytes(bucket: &Arc<dyn Bucket>, column: &str) -> u64 {
     let listed = bucket.list("", None, None).await.expect("a list");
-    let keys = listed.into_iter().map(|Listed { key, .. }| key);
+    let keys = listed.into_iter().map(|ListEntry { key, .. }| key);
     let files: Vec<String> = keys.filter(|key| key.ends_with(".parquet")).collect();
     let [path] = files.as_slice() else {
         panic!("one segment: {files:?}");
@@ -174,7 +174,7 @@ async fn ranking_by_a_sparse_vector_reads_less_than_its_column() {
     assert_eq!(expected.len(), 1);
     engine.flush(&name()).await.expect("a flush");
     let column = column_bytes(&bucket, "s").await;
-    let counting = Arc::new(Counting::new(bucket));
+    let counting = Arc::new(CountingLayer::new(bucket));
     let cold = engine_on(Arc::clone(&counting) as Arc<dyn Bucket>, 2);
     cold.describe(&name()).await.expect("described");
     let before = counting.snapshot();

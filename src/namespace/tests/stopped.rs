@@ -151,7 +151,7 @@ async fn slot_that_arrives_wrong_once_is_read_again() {
         crate::store::fault::ReadFault::Truncate(30),
     ] {
         for n in 1..12 {
-            let faulty = Faulty::new(Arc::clone(&bucket), FaultRates::default(), 0);
+            let faulty = FaultLayer::new(Arc::clone(&bucket), FaultRates::default(), 0);
             faulty.script_reads([(n, fault)]);
             let engine = engine_on(Arc::new(faulty), 3);
             assert_eq!(rows(&engine).await.len(), 2, "read {n}: {fault:?}");
@@ -181,7 +181,7 @@ async fn damaged_newest_manifest_is_replaced_by_its_copy() {
     let (manifests, expected) = manifests(&bucket).await;
     assert!(manifests.len() >= 2, "{manifests:?}");
     let cost = async |bucket: &Arc<dyn Bucket>| {
-        let counting = Arc::new(Counting::new(Arc::clone(bucket)));
+        let counting = Arc::new(CountingLayer::new(Arc::clone(bucket)));
         let engine = engine_on(Arc::clone(&counting) as Arc<dyn Bucket>, 4);
         engine.describe(&name()).await.expect("it opens");
         let cost = counting.snapshot();

@@ -10,9 +10,9 @@ use crate::query::request::OrderKey;
 use crate::types::document::SchemaSpec;
 
 /// The result of a strong read: attributes by id.
-type Shown = BTreeMap<u64, BTreeMap<String, Value>>;
+type Contents = BTreeMap<u64, BTreeMap<String, Value>>;
 
-async fn shown(engine: &Engine) -> Shown {
+async fn shown(engine: &Engine) -> Contents {
     let query = Query {
         include: Include::Everything,
         ..all()
@@ -107,7 +107,7 @@ fn text(text: &str) -> Value {
 }
 
 /// Asserts the same result in the tail, after log replay, after a flush and after a cold open.
-async fn everywhere(bucket: &Arc<dyn Bucket>, engine: &Engine, expected: &Shown) {
+async fn everywhere(bucket: &Arc<dyn Bucket>, engine: &Engine, expected: &Contents) {
     assert_eq!(shown(engine).await, *expected, "tail");
     let cold = engine_on(Arc::clone(bucket), 71);
     assert_eq!(shown(&cold).await, *expected, "replayed");
@@ -126,7 +126,7 @@ async fn bytes_come_back_and_are_no_filter_nor_order() {
     write(&engine, with_schema(declared, rows(batch))).await;
     write(&engine, patches(json!([{"id": 3, "b": "AQ=="}]))).await;
     let bytes = |bytes: &[u8]| of(&[("b", Value::Bytes(bytes.into()))]);
-    let mut expected = Shown::from([
+    let mut expected = Contents::from([
         (1, bytes(&[0, 255])),
         (2, bytes(&[])),
         (3, bytes(&[1])),
@@ -191,7 +191,7 @@ async fn sparse_vectors_come_back_sorted_and_rounded_and_are_no_filter_nor_order
     write(&engine, with_schema(sparse_schema("s"), rows(batch))).await;
     write(&engine, patches(json!([{"id": 3, "s": {"b": 2, "c": 0}}]))).await;
     let tenth = 0.099_975_586;
-    let mut expected = Shown::from([
+    let mut expected = Contents::from([
         (
             1,
             of(&[("s", sparse(&[("", -2.5), ("a", tenth), ("z", 1.0)]))]),
@@ -330,7 +330,7 @@ async fn dropped_attribute_is_gone_and_its_name_begins_anew() {
 
     let update = engine.update_schema(&name(), drops("a")).await;
     assert_eq!(update.expect("a commit").get("a"), None);
-    let mut expected = Shown::from([
+    let mut expected = Contents::from([
         (1, of(&[("b", text("x"))])),
         (2, of(&[])),
         (3, of(&[("b", text("y"))])),
@@ -392,7 +392,7 @@ async fn drop_between_writes_of_one_group_parts_what_was_before_from_what_is_aft
     for outcome in [first, second, third, fourth, fifth] {
         outcome.expect("a commit");
     }
-    let expected = Shown::from([
+    let expected = Contents::from([
         (1, of(&[("a", text("y"))])),
         (2, of(&[])),
         (3, of(&[("a", text("z"))])),

@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::json::{ask, everything, schema, upsert_json};
 use super::*;
-use crate::query::reply::{Computed, Dist, Row};
+use crate::query::reply::{ComputedValue, Dist, Row};
 use crate::query::request::Compute;
 use crate::vector::PreparedQuery;
 
@@ -311,7 +311,7 @@ async fn distance_of_a_row_is_one_number_whether_ranked_or_computed_wherever_it_
                 let expected = f64::from(expected.distance(&vector(id))).to_bits();
                 assert_eq!(distance(&row).to_bits(), expected, "{metric:?}: {id}");
                 match row.computed.as_slice() {
-                    [(_, Computed::Dist(Dist::Distance(again)))] => {
+                    [(_, ComputedValue::Dist(Dist::Distance(again)))] => {
                         assert_eq!(again.to_bits(), expected, "{metric:?}: {id}, computed");
                     }
                     other => panic!("other values: {other:?}"),

@@ -10,7 +10,7 @@ mod limits;
 mod older;
 mod order;
 
-type Shown = Vec<(u64, Vec<(String, Value)>)>;
+type Contents = Vec<(u64, Vec<(String, Value)>)>;
 
 fn text(value: &str) -> RawValue {
     RawValue::String(value.into())
@@ -84,7 +84,7 @@ fn number(id: &DocId) -> u64 {
 }
 
 /// Every document with every attribute.
-async fn shown(engine: &Engine) -> Shown {
+async fn shown(engine: &Engine) -> Contents {
     let query = Query {
         include: Include::Everything,
         ..all()
@@ -263,9 +263,9 @@ async fn conditions_of_patches_and_deletes_skip_what_is_missing_or_fails_them() 
 
 /// `[year, Lt, {"$ref_new": "year"}]`.
 #[derive(Debug)]
-struct Newer(Vec<String>);
+struct NewerCondition(Vec<String>);
 
-impl Template for Newer {
+impl Template for NewerCondition {
     fn references(&self) -> &[String] {
         &self.0
     }
@@ -283,7 +283,7 @@ impl Template for Newer {
 async fn condition_that_refers_to_new_documents_compares_each_with_its_own() {
     for (place, engine) in libraries().await {
         let newer = || {
-            Some(Condition::Referring(Arc::new(Newer(vec![
+            Some(Condition::Referring(Arc::new(NewerCondition(vec![
                 "year".to_owned(),
             ]))))
         };
@@ -319,7 +319,7 @@ async fn condition_that_refers_to_new_documents_compares_each_with_its_own() {
         )
         .await;
         assert_eq!(outcome.rows_deleted, Some(0), "{place}");
-        let unknown = Newer(vec!["nothing".to_owned()]);
+        let unknown = NewerCondition(vec!["nothing".to_owned()]);
         let error = refused(
             &engine,
             WriteBatch {

@@ -25,7 +25,7 @@ impl Namespace {
         let batch = &request.batch;
         if batch.is_upserting() || batch.is_patching() || batch.is_deleting() {
             return Err(Error::invalid(format!(
-                "attribute `{name}`: its lists become vectors by a `schema` alone: send that first, then the documents"
+                "attribute `{name}`: casting lists to vectors needs a request with a `schema` alone: send that first, then the documents"
             )));
         }
         let every_document = PatchByFilter {
@@ -58,7 +58,7 @@ impl Namespace {
     fn too_many(&self, name: &str) -> Error {
         let limits = self.shared.options.write_limits;
         let message = format!(
-            "attribute `{name}`: lists of at most {} documents and {} bytes become vectors: write the documents to a \
+            "attribute `{name}`: lists of at most {} documents and {} bytes can be cast to vectors: write the documents to a \
              namespace that declares it a vector",
             limits.patch_by_filter_rows, limits.stored_bytes
         );

@@ -3,33 +3,33 @@
 use std::sync::Arc;
 
 use super::Request;
-use super::gather::Gathered;
-use super::group::{self, Fate, Group};
+use super::gather::GroupInputs;
+use super::group::{self, Disposition, Group};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::{Effects, Slot, path, wal::Body};
 use crate::lsm::entry::Id16;
-use crate::lsm::state::{BatchFate, Life};
-use crate::lsm::{Applied, Entry, State, settings};
+use crate::lsm::state::{BatchStatus, Lifecycle};
+use crate::lsm::{ApplyOutcome, Entry, State, settings};
 use crate::namespace::handle::{Log, Namespace, not_found};
-use crate::namespace::read::{Gone, is_missing, judge};
+use crate::namespace::read::{MissingObject, classify_missing, is_missing};
 use crate::runtime::{FailPoint, failpoint};
 use crate::telemetry::Span;
 use crate::telemetry::metrics::AppendOutcome;
 use crate::types::document::WriteOutcome;
 use crate::types::settings::SettingsChange;
 use crate::types::{SlotName, WalSeq, limits};
-use crate::wal::Appended;
+use crate::wal::AppendStatus;
 
 /// Groups of at least this size are evaluated and encoded on the compute pool.
 const POOL_FROM_BYTES: usize = 64 << 10;
 
 /// Slots of at least this size are evicted from the page cache once committed: their rows are in memory, and only a node that
 /// opens or catches up reads them again.
-const LET_GO_FROM_BYTES: usize = 64 << 10;
+const EVICT_FROM_BYTES: usize = 64 << 10;
 
 /// An append attempt whose outcome is known.
-pub(in crate::namespace) enum Tried {
-    Committed(WalSeq, Applied),
+pub(in crate::namespace) enum AppendAttempt {
+    Committed(WalSeq, ApplyOutcome),
     /// The entry is definitely not in the log: evaluate again against the current state.
     Again,
 }
@@ -80,37 +80,41 @@ impl Namespace {
                         return Err(error);
                     }
                     let newest = self.catch_up(slot).await?.view;
-                    match judge(error, &newest) {
-                        Gone::Lost(damage) => return Err(damage),
-                        Gone::Replaced(_) => continue,
+                    match classify_missing(error, &newest) {
+                        MissingObject::Lost(damage) => return Err(damage),
+                        MissingObject::Replaced(_) => continue,
                     }
                 }
             };
             let (log, group) = self.evaluate(log, gathered, requests, batch).await?;
             *slot = Some(log);
-            let Group { fates, commit } = group?;
+            let Group {
+                dispositions,
+                commit,
+            } = group?;
             // A rejection may be based on a state that another node has superseded.
-            let doubtful = |fate: &Fate| matches!(fate, Fate::Refused(_));
-            if !caught_up && fates.iter().any(doubtful) {
+            let doubtful =
+                |disposition: &Disposition| matches!(disposition, Disposition::Refused(_));
+            if !caught_up && dispositions.iter().any(doubtful) {
                 self.catch_up(slot).await?;
                 caught_up = true;
                 continue;
             }
             let Some(commit) = commit else {
-                return Ok(group::outcomes(fates, WalSeq(0)));
+                return Ok(group::outcomes(dispositions, WalSeq(0)));
             };
             let tried = self
                 .append(slot, Some(batch), commit.entry, commit.effects, commit.body)
                 .await?;
-            if let Tried::Committed(seq, applied) = tried {
+            if let AppendAttempt::Committed(seq, applied) = tried {
                 effective(seq, applied)?;
                 self.commit_spans
                     .push(seq.0, Span::current().number("elacsym.seq", seq.0));
-                return Ok(group::outcomes(fates, seq));
+                return Ok(group::outcomes(dispositions, seq));
             }
         }
         Err(Error::unavailable(format!(
-            "namespace `{}` has faster writers elsewhere: {} slots were lost to them",
+            "lost the commit race on namespace `{}` to other servers {} times",
             self.name,
             limits::LOST_SLOTS_MAX
         ))
@@ -120,7 +124,7 @@ impl Namespace {
     /// The log of a namespace that has not been dropped.
     pub(in crate::namespace) async fn take_live_log(&self, slot: &mut Option<Log>) -> Result<Log> {
         let log = self.take_log(slot).await?;
-        if log.state.life == Life::Live {
+        if log.state.life == Lifecycle::Live {
             return Ok(log);
         }
         self.publish(&log);
@@ -132,7 +136,7 @@ impl Namespace {
     async fn evaluate(
         &self,
         log: Log,
-        gathered: Gathered,
+        gathered: GroupInputs,
         requests: &Arc<[Request]>,
         batch: Id16,
     ) -> Result<(Log, Result<Group>)> {
@@ -161,20 +165,20 @@ impl Namespace {
         entry: Entry,
         effects: Effects,
         mut body: Body,
-    ) -> Result<Tried> {
+    ) -> Result<AppendAttempt> {
         if self.is_stopped() {
             // The state after an unreadable slot is unknown, so send nothing.
             self.catch_up(slot).await?;
-            return Ok(Tried::Again);
+            return Ok(AppendAttempt::Again);
         }
         let mut log = self.take_log(slot).await?;
         let (from, anchor) = (log.state.seq.next(), log.state.anchor());
         let appended = self.wal.append(&log.state, &mut body, &mut log.proof).await;
         self.shared.writable.note(&appended, body.len());
         match appended {
-            Ok(Appended::Committed(header)) => {
-                if body.len() >= LET_GO_FROM_BYTES {
-                    self.let_go(header.slot);
+            Ok(AppendStatus::Committed(header)) => {
+                if body.len() >= EVICT_FROM_BYTES {
+                    self.evict_hint(header.slot);
                 }
                 let mut state = (*log.state).clone();
                 let applied = state.apply(&header, &entry)?;
@@ -189,19 +193,19 @@ impl Namespace {
                     // next use.
                     Err(error) => {
                         let (namespace, error) = (&self.name, error.chain());
-                        tracing::error!(%namespace, seq = %header.seq, error, "commit was not taken into memory");
+                        tracing::error!(%namespace, seq = %header.seq, error, "failed to apply commit in memory");
                     }
                 }
-                Ok(Tried::Committed(header.seq, applied))
+                Ok(AppendAttempt::Committed(header.seq, applied))
             }
-            Ok(Appended::Lost) => {
+            Ok(AppendStatus::Lost) => {
                 self.shared.metrics.wal.lost_slots_total.inc();
                 *slot = Some(log);
                 // A lost slot proves the batch absent only if the log was not truncated: a void slot in a truncated block may
                 // hide our own commit whose response was lost.
                 match self.catch_up(slot).await {
                     Ok(caught_up) if caught_up.reopened => self.look_up(slot, batch, from).await,
-                    Ok(_) => Ok(Tried::Again),
+                    Ok(_) => Ok(AppendAttempt::Again),
                     // The slot is another writer's, and corrupt. The anchor holds, so the batch is not in the log.
                     Err(error)
                         if error.kind() == ErrorKind::Corrupted
@@ -215,7 +219,7 @@ impl Namespace {
                     .with_source(error)),
                 }
             }
-            Ok(Appended::Reopen) => {
+            Ok(AppendStatus::Reopen) => {
                 self.shared.metrics.wal.anchor_failures_total.inc();
                 self.look_up(slot, batch, from).await
             }
@@ -233,12 +237,12 @@ impl Namespace {
     }
 
     /// Hints that the store may evict a committed slot from the page cache.
-    fn let_go(&self, slot: SlotName) {
+    fn evict_hint(&self, slot: SlotName) {
         let bucket = Arc::clone(&self.shared.bucket);
         let key = path::slot(self.id(), slot);
         self.shared
             .tasks
-            .spawn(async move { bucket.let_go(&key).await });
+            .spawn(async move { bucket.evict_hint(&key).await });
     }
 
     /// Applies this node's own commit to its in-memory state. On error, the log must be reopened.
@@ -247,7 +251,7 @@ impl Namespace {
         mut log: Log,
         state: State,
         committed: Slot,
-        applied: Applied,
+        applied: ApplyOutcome,
     ) -> Result<Log> {
         let applying = failpoint::reach(FailPoint::W5);
         if applying.before().await.is_some() {
@@ -289,9 +293,9 @@ impl Namespace {
         slot: &mut Option<Log>,
         batch: Option<Id16>,
         from: WalSeq,
-    ) -> Result<Tried> {
+    ) -> Result<AppendAttempt> {
         let unknown = |error: Error| {
-            Error::outcome_unknown("a commit met a truncated log and cannot be looked up")
+            Error::outcome_unknown("the log was truncated during a commit and cannot be reopened")
                 .with_source(error)
         };
         let reopening = failpoint::reach_forced(FailPoint::W4);
@@ -301,20 +305,22 @@ impl Namespace {
         let log = self.open_again().await.map_err(unknown)?;
         // An error injected here only simulates the false alarm: the lookup must still find the batch.
         let _ = reopening.after().await;
-        let fate = batch.map_or(BatchFate::Forgotten, |batch| {
+        let disposition = batch.map_or(BatchStatus::Forgotten, |batch| {
             log.state.find_batch(batch, from)
         });
-        if log.state.life == Life::Reaped {
+        if log.state.life == Lifecycle::Reaped {
             // The log had already been removed, so the slot just sent may be an orphan.
             self.reap_again();
         }
         self.publish(&log);
         *slot = Some(log);
-        match fate {
-            BatchFate::Committed(seq) => Ok(Tried::Committed(seq, Applied::Effective)),
-            BatchFate::Absent => Ok(Tried::Again),
-            BatchFate::Forgotten => Err(Error::outcome_unknown(
-                "a commit met a truncated log that no longer remembers it",
+        match disposition {
+            BatchStatus::Committed(seq) => {
+                Ok(AppendAttempt::Committed(seq, ApplyOutcome::Effective))
+            }
+            BatchStatus::Absent => Ok(AppendAttempt::Again),
+            BatchStatus::Forgotten => Err(Error::outcome_unknown(
+                "the log was truncated during a commit and no longer records its outcome",
             )),
         }
     }
@@ -329,13 +335,13 @@ impl Namespace {
             batch,
             settings: settings.clone(),
         };
-        self.commit_alone(Life::Live, entry).await
+        self.commit_alone(Lifecycle::Live, entry).await
     }
 
     /// Commits an entry that is valid in any state with the given `life`. Errors: `NotFound` once `life` differs.
     pub(in crate::namespace) async fn commit_alone(
         self: &Arc<Self>,
-        life: Life,
+        life: Lifecycle,
         entry: impl Fn(Id16) -> Entry + Send + Sync,
     ) -> Result<WalSeq> {
         let committed = self.commit_decided(|state, batch| match state.life == life {
@@ -368,7 +374,7 @@ impl Namespace {
             let tried = self
                 .append(&mut slot, Some(batch), entry, effects, body)
                 .await?;
-            if let Tried::Committed(seq, applied) = tried {
+            if let AppendAttempt::Committed(seq, applied) = tried {
                 effective(seq, applied)?;
                 return Ok(Some(seq));
             }
@@ -390,11 +396,11 @@ impl Namespace {
 }
 
 /// Fails if a commit was a no-op.
-fn effective(seq: WalSeq, applied: Applied) -> Result<()> {
+fn effective(seq: WalSeq, applied: ApplyOutcome) -> Result<()> {
     match applied {
-        Applied::Effective => Ok(()),
-        Applied::NoOp(reason) => Err(Error::internal(format!(
-            "commit {seq} means nothing: {reason}"
+        ApplyOutcome::Effective => Ok(()),
+        ApplyOutcome::NoOp(reason) => Err(Error::internal(format!(
+            "commit {seq} had no effect: {reason}"
         ))),
     }
 }

@@ -8,7 +8,7 @@ use arrow::array::RecordBatch;
 use super::Request;
 use crate::error::{Error, ErrorKind, Result};
 use crate::filter::Columns;
-use crate::lsm::{Latest, Segment, indexing};
+use crate::lsm::{Segment, TailLookup, indexing};
 use crate::namespace::WriteLimits;
 use crate::namespace::bind::{self, BoundWrite};
 use crate::namespace::handle::{Log, Namespace, View};
@@ -25,13 +25,13 @@ type Documents = HashMap<DocId, RecordBatch>;
 
 /// The segment data that a group needs, as of the state it is evaluated against.
 #[derive(Debug, Default)]
-pub(super) struct Gathered {
+pub(super) struct GroupInputs {
     /// Documents whose ids are not in the tail.
     pub(super) documents: Documents,
     /// Ids whose documents exceeded the memory budget.
     pub(super) beyond: BTreeSet<DocId>,
     /// The filter matches of the first request, the only one that can have filters.
-    pub(super) matched: Option<Matched>,
+    pub(super) matched: Option<FilterMatches>,
     /// The first request, if it has already been bound to the state's schema.
     pub(super) bound: Option<BoundWrite>,
     /// Logical bytes of the documents.
@@ -42,7 +42,7 @@ pub(super) struct Gathered {
 
 /// The ids that a request's filters match, ascending.
 #[derive(Debug, Default)]
-pub(super) struct Matched {
+pub(super) struct FilterMatches {
     pub(super) deletes: Vec<DocId>,
     pub(super) patches: Vec<DocId>,
     /// Whether more documents match than one write may change.
@@ -53,7 +53,7 @@ pub(super) struct Matched {
 
 /// The outcome of looking up an id.
 #[derive(Debug)]
-pub(super) enum Known {
+pub(super) enum DocumentLookup {
     /// The document, as a one-row batch.
     Document(RecordBatch),
     /// No such document.
@@ -62,13 +62,13 @@ pub(super) enum Known {
     Beyond,
 }
 
-impl Gathered {
+impl GroupInputs {
     /// Looks up an id that is not in the tail among the documents read from segments.
-    pub(super) fn stored(&self, id: &DocId) -> Known {
+    pub(super) fn stored(&self, id: &DocId) -> DocumentLookup {
         match self.documents.get(id) {
-            Some(document) => Known::Document(document.clone()),
-            None if self.beyond.contains(id) => Known::Beyond,
-            None => Known::Missing,
+            Some(document) => DocumentLookup::Document(document.clone()),
+            None if self.beyond.contains(id) => DocumentLookup::Beyond,
+            None => DocumentLookup::Missing,
         }
     }
 }
@@ -81,10 +81,10 @@ impl Namespace {
         self: &Arc<Self>,
         log: &Log,
         requests: &[Request],
-    ) -> Result<Gathered> {
-        let mut gathered = Gathered {
+    ) -> Result<GroupInputs> {
+        let mut gathered = GroupInputs {
             most_bytes: self.shared.options.write_limits.stored_bytes,
-            ..Gathered::default()
+            ..GroupInputs::default()
         };
         let view = self.view();
         if log.state.settings().read_only {
@@ -102,7 +102,7 @@ impl Namespace {
         let mut whole = wanted(log, requests, patched_ids)?;
         // Documents matched by filters have already been read.
         whole.retain(|id| !gathered.documents.contains_key(id));
-        let mut asked = wanted(log, requests, asked_ids)?;
+        let mut asked = wanted(log, requests, condition_ids)?;
         asked.retain(|id| !whole.contains(id) && !gathered.documents.contains_key(id));
         let all: Vec<AttrId> = view.schema.attributes.values().map(|one| one.id).collect();
         let asked_for = filterable(&view, requests);
@@ -117,7 +117,7 @@ impl Namespace {
     /// Evaluates the first request's filters against the state before the group, and reads the segment documents they patch.
     async fn add_matched(
         self: &Arc<Self>,
-        gathered: &mut Gathered,
+        gathered: &mut GroupInputs,
         log: &Log,
         view: &View,
         batch: &WriteBatch,
@@ -127,9 +127,9 @@ impl Namespace {
             return Ok(());
         };
         if let Err(refused) = permit(view, &bound) {
-            gathered.matched = Some(Matched {
+            gathered.matched = Some(FilterMatches {
                 refused: Some(refused),
-                ..Matched::default()
+                ..FilterMatches::default()
             });
             gathered.bound = Some(bound);
             return Ok(());
@@ -150,8 +150,8 @@ impl Namespace {
         view: &View,
         batch: &WriteBatch,
         bound: &BoundWrite,
-    ) -> Result<(Matched, Documents)> {
-        let mut matched = Matched::default();
+    ) -> Result<(FilterMatches, Documents)> {
+        let mut matched = FilterMatches::default();
         let mut documents = Documents::default();
         let limits = self.shared.options.write_limits;
         let mut room = limits.stored_bytes;
@@ -160,7 +160,7 @@ impl Namespace {
             let (mut ids, more) = self.matching(view, filter, most).await?;
             let fit = ids.iter().take_while(|id| take(&mut room, id_bytes(id)));
             let n_fit = fit.count();
-            let over = Over::of(more, n_fit < ids.len());
+            let over = ExceededLimit::of(more, n_fit < ids.len());
             ids.truncate(n_fit);
             if let Some(over) = over
                 && !delete.allow_partial
@@ -182,7 +182,7 @@ impl Namespace {
             let fitting = self.fitting(log, view, &ids, &patch.rows, room).await?;
             let n_fit = fitting.0;
             documents = fitting.1;
-            let over = Over::of(more, n_fit < ids.len());
+            let over = ExceededLimit::of(more, n_fit < ids.len());
             ids.truncate(n_fit);
             if let Some(over) = over
                 && !asked.allow_partial
@@ -214,11 +214,11 @@ impl Namespace {
             let mut bytes: HashMap<&DocId, u64> = HashMap::new();
             for id in ids {
                 match log.tail.get(id)? {
-                    Latest::Document(document) => {
+                    TailLookup::Document(document) => {
                         bytes.insert(id, rows::row_bytes(&document, 0));
                     }
-                    Latest::Unknown => unknown.push(id.clone()),
-                    Latest::Deleted => {}
+                    TailLookup::Unknown => unknown.push(id.clone()),
+                    TailLookup::Deleted => {}
                 }
             }
             let mut stored = self.documents(view, &unknown, &attrs).await?;
@@ -239,7 +239,7 @@ impl Namespace {
     /// Reads documents until the memory budget is exhausted.
     async fn add_documents(
         self: &Arc<Self>,
-        gathered: &mut Gathered,
+        gathered: &mut GroupInputs,
         view: &View,
         ids: &[DocId],
         attrs: &[AttrId],
@@ -292,7 +292,7 @@ fn wanted<'a>(
     for id in requests.iter().flat_map(|request| ids_of(&request.batch)) {
         // An invalid id is rejected during evaluation.
         if let Ok(id) = raw::doc_id(kind, id)
-            && matches!(log.tail.get(&id)?, Latest::Unknown)
+            && matches!(log.tail.get(&id)?, TailLookup::Unknown)
         {
             wanted.insert(id);
         }
@@ -317,12 +317,12 @@ fn id_bytes(id: &DocId) -> u64 {
 
 /// The limit that a write by filter exceeds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Over {
+enum ExceededLimit {
     Rows,
     Bytes,
 }
 
-impl Over {
+impl ExceededLimit {
     fn of(rows: bool, bytes: bool) -> Option<Self> {
         match (rows, bytes) {
             (_, true) => Some(Self::Bytes),
@@ -341,8 +341,7 @@ impl Over {
             ErrorKind::InvalidRequest,
             "by_filter_too_much",
             format!(
-                "`{name}` matches too much: expected at most {limit}; `{name}_allow_partial` changes as many as may \
-                 be"
+                "`{name}` matches too much: expected at most {limit}; set `{name}_allow_partial` to apply it up to the limit"
             ),
         )
     }
@@ -353,7 +352,7 @@ fn patched_ids(batch: &WriteBatch) -> Vec<&RawValue> {
 }
 
 /// The ids whose documents conditions read. Patches are excluded, as they read whole documents.
-fn asked_ids(batch: &WriteBatch) -> Vec<&RawValue> {
+fn condition_ids(batch: &WriteBatch) -> Vec<&RawValue> {
     let upserts = batch.upserts.iter().map(|document| &document.id);
     let upserts = upserts.filter(|_| batch.upsert_condition.is_some());
     let deletes = batch.deletes.iter();

@@ -6,12 +6,12 @@ use arrow::array::RecordBatch;
 
 use super::Request;
 use super::authors::Authors;
-use super::gather::{Gathered, Known};
-use super::stage::{Changes, Newest, Stage};
+use super::gather::{DocumentLookup, GroupInputs};
+use super::stage::{Changes, NewestVersion, Stage};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::{Effects, wal::Body};
 use crate::lsm::entry::{Id16, KeyedRequest, WriteEntry};
-use crate::lsm::{Entry, Latest, State, Tail};
+use crate::lsm::{Entry, State, Tail, TailLookup};
 use crate::namespace::bind::{self, BoundWrite};
 use crate::rows;
 use crate::types::document::WriteOutcome;
@@ -19,7 +19,7 @@ use crate::types::{DocId, NamespaceSchema, RowMap, WalSeq};
 
 /// The disposition of one request.
 #[derive(Debug)]
-pub(super) enum Fate {
+pub(super) enum Disposition {
     /// Included in the entry; `seq` is filled in after the commit.
     Applies(WriteOutcome),
     /// A replay of a committed request, with the original outcome.
@@ -33,7 +33,7 @@ pub(super) enum Fate {
 /// An evaluated group.
 #[derive(Debug)]
 pub(super) struct Group {
-    pub(super) fates: Vec<Fate>,
+    pub(super) dispositions: Vec<Disposition>,
     /// The entry, its rows and its bytes; `None` if no request applies.
     pub(super) commit: Option<Commit>,
 }
@@ -48,35 +48,40 @@ pub(super) struct Commit {
 
 /// Evaluates a group: request k against `state`, `tail` and `gathered` plus the effects of requests before it.
 ///
-/// Errors: `Internal` if the rows cannot be concatenated or encoded. Per-request errors are returned in `fates`.
+/// Errors: `Internal` if the rows cannot be concatenated or encoded. Per-request errors are returned in `dispositions`.
 pub(super) fn evaluate(
     state: &State,
     tail: &Tail,
-    mut gathered: Gathered,
+    mut gathered: GroupInputs,
     requests: &[Request],
     batch: Id16,
 ) -> Result<Group> {
     let bound = gathered.bound.take();
     let mut draft = Draft::new(state, tail, &gathered, bound);
-    let fates = requests
+    let dispositions = requests
         .iter()
         .map(|request| draft.add(request))
         .collect::<Vec<_>>();
-    let any = fates.iter().any(|fate| matches!(fate, Fate::Applies(_)));
+    let any = dispositions
+        .iter()
+        .any(|disposition| matches!(disposition, Disposition::Applies(_)));
     let commit = any.then(|| draft.seal(batch)).transpose()?;
-    Ok(Group { fates, commit })
+    Ok(Group {
+        dispositions,
+        commit,
+    })
 }
 
 /// The accumulated changes of the requests evaluated so far.
 pub(super) struct Draft<'a> {
     state: &'a State,
     tail: &'a Tail,
-    gathered: &'a Gathered,
+    gathered: &'a GroupInputs,
     /// The first request, if already bound.
     bound: Option<BoundWrite>,
     schema: Arc<NamespaceSchema>,
     batches: Vec<RecordBatch>,
-    newest: RowMap<DocId, Newest>,
+    newest: RowMap<DocId, NewestVersion>,
     keyed: Vec<(usize, KeyedRequest)>,
     n_requests: usize,
     authors: Authors,
@@ -86,7 +91,7 @@ impl<'a> Draft<'a> {
     fn new(
         state: &'a State,
         tail: &'a Tail,
-        gathered: &'a Gathered,
+        gathered: &'a GroupInputs,
         bound: Option<BoundWrite>,
     ) -> Self {
         Self {
@@ -103,17 +108,17 @@ impl<'a> Draft<'a> {
         }
     }
 
-    fn add(&mut self, request: &Request) -> Fate {
+    fn add(&mut self, request: &Request) -> Disposition {
         let position = self.n_requests;
         self.n_requests += 1;
         self.authors.add(request.batch.author.as_ref());
         match self.repeated(request) {
-            Ok(Some(fate)) => return fate,
+            Ok(Some(disposition)) => return disposition,
             Ok(None) => {}
-            Err(error) => return Fate::Refused(error),
+            Err(error) => return Disposition::Refused(error),
         }
         if self.state.settings().read_only {
-            return Fate::Refused(read_only());
+            return Disposition::Refused(read_only());
         }
         let bound = match self.bound.take_if(|_| position == 0) {
             Some(bound) => Ok(bound),
@@ -123,14 +128,14 @@ impl<'a> Draft<'a> {
         match outcome {
             Ok(outcome) => {
                 self.remember(position, request, &outcome);
-                Fate::Applies(outcome)
+                Disposition::Applies(outcome)
             }
-            Err(error) => Fate::Refused(error),
+            Err(error) => Disposition::Refused(error),
         }
     }
 
     /// The first outcome of a request with the same `Idempotency-Key`, in the log or in this group.
-    fn repeated(&self, request: &Request) -> Result<Option<Fate>> {
+    fn repeated(&self, request: &Request) -> Result<Option<Disposition>> {
         let Some(key) = request.key else {
             return Ok(None);
         };
@@ -138,14 +143,14 @@ impl<'a> Draft<'a> {
         let in_group = self.keyed.iter().find(|(_, keyed)| keyed.key == wanted);
         if let Some((position, keyed)) = in_group {
             check_body(keyed, body)?;
-            return Ok(Some(Fate::RepeatsInGroup(*position)));
+            return Ok(Some(Disposition::RepeatsInGroup(*position)));
         }
         let in_log = self.state.keyed.iter().rev();
         let Some((seq, keyed)) = in_log.into_iter().find(|(_, keyed)| keyed.key == wanted) else {
             return Ok(None);
         };
         check_body(keyed, body)?;
-        Ok(Some(Fate::Repeats(WriteOutcome {
+        Ok(Some(Disposition::Repeats(WriteOutcome {
             seq: *seq,
             rows_upserted: keyed.rows_upserted,
             rows_patched: keyed.rows_patched,
@@ -195,16 +200,16 @@ impl<'a> Draft<'a> {
     }
 
     /// The current document of an id: from this group if it changed the id, otherwise from the state.
-    pub(super) fn current(&self, id: &DocId) -> Result<Known> {
+    pub(super) fn current(&self, id: &DocId) -> Result<DocumentLookup> {
         match self.newest.get(id) {
-            Some(Newest::Row { batch, row }) => {
-                rows::take_rows(&self.batches[*batch], &[*row]).map(Known::Document)
+            Some(NewestVersion::Row { batch, row }) => {
+                rows::take_rows(&self.batches[*batch], &[*row]).map(DocumentLookup::Document)
             }
-            Some(Newest::Deleted { .. }) => Ok(Known::Missing),
+            Some(NewestVersion::Deleted { .. }) => Ok(DocumentLookup::Missing),
             None => Ok(match self.tail.get(id)? {
-                Latest::Document(document) => Known::Document(document),
-                Latest::Deleted => Known::Missing,
-                Latest::Unknown => self.gathered.stored(id),
+                TailLookup::Document(document) => DocumentLookup::Document(document),
+                TailLookup::Deleted => DocumentLookup::Missing,
+                TailLookup::Unknown => self.gathered.stored(id),
             }),
         }
     }
@@ -251,8 +256,8 @@ impl<'a> Draft<'a> {
         let mut deleted = Vec::new();
         for (id, newest) in &self.newest {
             match newest {
-                Newest::Row { batch, row } => chosen[*batch].push(*row),
-                Newest::Deleted { by } => deleted.push((self.authors.of(*by), id.clone())),
+                NewestVersion::Row { batch, row } => chosen[*batch].push(*row),
+                NewestVersion::Deleted { by } => deleted.push((self.authors.of(*by), id.clone())),
             }
         }
         let mut parts = Vec::new();
@@ -285,7 +290,7 @@ fn read_only() -> Error {
     Error::new(
         ErrorKind::InvalidRequest,
         "namespace_read_only",
-        "the namespace is read-only: writes are refused until its metadata say `\"read_only\": false`",
+        "the namespace is read-only: to allow writes, update its metadata with `\"read_only\": false`",
     )
 }
 
@@ -301,25 +306,27 @@ fn check_body(keyed: &KeyedRequest, body: Id16) -> Result<()> {
 }
 
 /// Fills in the seq and resolves replays within the group.
-pub(super) fn outcomes(fates: Vec<Fate>, seq: WalSeq) -> Vec<Result<WriteOutcome>> {
-    let applied: Vec<Option<WriteOutcome>> = fates
+pub(super) fn outcomes(dispositions: Vec<Disposition>, seq: WalSeq) -> Vec<Result<WriteOutcome>> {
+    let applied: Vec<Option<WriteOutcome>> = dispositions
         .iter()
-        .map(|fate| match fate {
-            Fate::Applies(outcome) => Some(WriteOutcome {
+        .map(|disposition| match disposition {
+            Disposition::Applies(outcome) => Some(WriteOutcome {
                 seq,
                 ..outcome.clone()
             }),
-            Fate::Repeats(_) | Fate::RepeatsInGroup(_) | Fate::Refused(_) => None,
+            Disposition::Repeats(_) | Disposition::RepeatsInGroup(_) | Disposition::Refused(_) => {
+                None
+            }
         })
         .collect();
-    fates
+    dispositions
         .into_iter()
         .enumerate()
-        .map(|(position, fate)| match fate {
-            Fate::Refused(error) => Err(error),
-            Fate::Repeats(outcome) => Ok(outcome),
-            Fate::Applies(_) => settled(&applied, position),
-            Fate::RepeatsInGroup(first) => settled(&applied, first),
+        .map(|(position, disposition)| match disposition {
+            Disposition::Refused(error) => Err(error),
+            Disposition::Repeats(outcome) => Ok(outcome),
+            Disposition::Applies(_) => settled(&applied, position),
+            Disposition::RepeatsInGroup(first) => settled(&applied, first),
         })
         .collect()
 }

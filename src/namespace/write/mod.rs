@@ -14,7 +14,7 @@ mod stage;
 #[cfg(test)]
 mod tests;
 
-pub(in crate::namespace) use commit::Tried;
+pub(in crate::namespace) use commit::AppendAttempt;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -45,10 +45,10 @@ struct Reply {
 
 /// Requests waiting for the next commit.
 #[derive(Debug, Default)]
-pub(crate) struct CommitQueue(Mutex<Waiting>);
+pub(crate) struct CommitQueue(Mutex<QueueState>);
 
 #[derive(Debug, Default)]
-struct Waiting {
+struct QueueState {
     requests: VecDeque<(Request, Reply)>,
     /// Whether the commit task is running.
     running: bool,
@@ -83,7 +83,7 @@ impl Namespace {
         }
         answer.await.unwrap_or_else(|_| {
             Err(Error::outcome_unknown(
-                "the commit task ended before it answered",
+                "the commit task ended without a result",
             ))
         })
     }
@@ -93,7 +93,7 @@ impl Namespace {
         let mut waiting = self.queue.0.lock();
         if waiting.requests.len() >= limits::WRITE_QUEUE_MAX {
             return Err(Error::unavailable(format!(
-                "too many writes wait for namespace `{}`: {}",
+                "namespace `{}` is at its limit of {} queued writes",
                 self.name,
                 limits::WRITE_QUEUE_MAX
             ))

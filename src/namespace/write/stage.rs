@@ -2,7 +2,7 @@
 
 use arrow::array::RecordBatch;
 
-use super::gather::{Known, Matched};
+use super::gather::{DocumentLookup, FilterMatches};
 use super::group::Draft;
 use crate::error::{Error, ErrorKind, Result};
 use crate::namespace::bind::{BoundCondition, BoundPatches, BoundWrite};
@@ -12,7 +12,7 @@ use crate::types::{DocId, RowMap, limits};
 
 /// The location of an id's newest version in this group.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Newest {
+pub(super) enum NewestVersion {
     Row {
         batch: usize,
         row: u32,
@@ -26,14 +26,14 @@ pub(super) enum Newest {
 /// The changes of one request.
 #[derive(Debug, Default)]
 pub(super) struct Changes {
-    pub(super) newest: RowMap<DocId, Newest>,
+    pub(super) newest: RowMap<DocId, NewestVersion>,
     /// Rows to append to the group's.
     pub(super) batches: Vec<RecordBatch>,
     pub(super) outcome: WriteOutcome,
 }
 
 /// A patch of one document: its id, its row among the patches, the document as the request has it.
-type PatchOf<'a> = (DocId, u32, Option<&'a Document>);
+type DocumentPatch<'a> = (DocId, u32, Option<&'a Document>);
 
 /// A request being staged.
 pub(super) struct Stage<'a> {
@@ -58,7 +58,11 @@ impl<'a> Stage<'a> {
     /// Computes the changes. `matched` holds the request's filter matches.
     ///
     /// Filters first, deletes before patches; then operations on ids, which are distinct.
-    pub(super) fn run(mut self, position: usize, matched: Option<&Matched>) -> Result<Changes> {
+    pub(super) fn run(
+        mut self,
+        position: usize,
+        matched: Option<&FilterMatches>,
+    ) -> Result<Changes> {
         self.position = position;
         let (asked, bound) = (self.asked, self.bound);
         let outcome = &mut self.changes.outcome;
@@ -79,11 +83,11 @@ impl<'a> Stage<'a> {
         Ok(self.changes)
     }
 
-    fn by_filter(&mut self, matched: Option<&Matched>) -> Result<()> {
+    fn by_filter(&mut self, matched: Option<&FilterMatches>) -> Result<()> {
         if !self.asked.is_by_filter() {
             return Ok(());
         }
-        let matched = matched.ok_or_else(|| Error::internal("filters that nobody evaluated"))?;
+        let matched = matched.ok_or_else(|| Error::internal("write filters were not evaluated"))?;
         if let Some(error) = &matched.refused {
             return Err(error.duplicate());
         }
@@ -101,19 +105,20 @@ impl<'a> Stage<'a> {
     /// The document of an id as this request sees it.
     fn current(&self, id: &DocId) -> Result<Option<RecordBatch>> {
         let known = match self.changes.newest.get(id) {
-            Some(Newest::Deleted { .. }) => Known::Missing,
-            Some(Newest::Row { batch, row }) => {
+            Some(NewestVersion::Deleted { .. }) => DocumentLookup::Missing,
+            Some(NewestVersion::Row { batch, row }) => {
                 let at = batch.checked_sub(self.draft.n_batches());
                 let batch = at.and_then(|at| self.changes.batches.get(at));
-                let batch = batch.ok_or_else(|| Error::internal("a row of no batch"))?;
-                Known::Document(rows::take_rows(batch, &[*row])?)
+                let batch = batch
+                    .ok_or_else(|| Error::internal("a staged row refers to a missing batch"))?;
+                DocumentLookup::Document(rows::take_rows(batch, &[*row])?)
             }
             None => self.draft.current(id)?,
         };
         match known {
-            Known::Document(document) => Ok(Some(document)),
-            Known::Missing => Ok(None),
-            Known::Beyond => Err(self.too_large()),
+            DocumentLookup::Document(document) => Ok(Some(document)),
+            DocumentLookup::Missing => Ok(None),
+            DocumentLookup::Beyond => Err(self.too_large()),
         }
     }
 
@@ -126,12 +131,12 @@ impl<'a> Stage<'a> {
                 ErrorKind::TooLarge,
                 "too_large",
                 format!(
-                    "stored documents that one write patches or asks have at most {most} bytes: send fewer"
+                    "patches and conditions of one write may read at most {most} bytes of stored documents: send fewer"
                 ),
             )
             .with_detail("most_bytes", most),
             _ => Error::unavailable(format!(
-                "writes of the same moment take all room for stored documents: {most} bytes"
+                "concurrent writes exhausted the memory budget for stored documents: {most} bytes"
             ))
             .with_detail("most_bytes", most)
             .with_retry_after_ms(100),
@@ -188,7 +193,7 @@ impl<'a> Stage<'a> {
     /// Patches the existing documents whose condition holds. Returns whole rows, so that log replay needs no earlier versions.
     fn patched<'p>(
         &self,
-        wanted: impl Iterator<Item = PatchOf<'p>>,
+        wanted: impl Iterator<Item = DocumentPatch<'p>>,
         patches: &BoundPatches,
         condition: Option<&BoundCondition>,
     ) -> Result<Option<(Vec<DocId>, RecordBatch)>> {
@@ -239,7 +244,7 @@ impl<'a> Stage<'a> {
             if self.asked.return_affected_ids {
                 outcome.patched_ids.push(id.clone());
             }
-            newest.insert(id, Newest::Row { batch, row });
+            newest.insert(id, NewestVersion::Row { batch, row });
         }
     }
 
@@ -256,7 +261,7 @@ impl<'a> Stage<'a> {
             if self.asked.return_affected_ids {
                 outcome.upserted_ids.push(id.clone());
             }
-            newest.insert(id, Newest::Row { batch, row });
+            newest.insert(id, NewestVersion::Row { batch, row });
         }
     }
 
@@ -273,7 +278,7 @@ impl<'a> Stage<'a> {
             if self.asked.return_affected_ids {
                 outcome.deleted_ids.push(id.clone());
             }
-            newest.insert(id, Newest::Deleted { by });
+            newest.insert(id, NewestVersion::Deleted { by });
         }
     }
 

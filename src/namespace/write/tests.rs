@@ -5,8 +5,8 @@ use std::sync::Arc;
 use arrow::array::ArrayRef;
 
 use super::Request;
-use super::gather::Gathered;
-use super::group::{Commit, Fate, evaluate};
+use super::gather::GroupInputs;
+use super::group::{Commit, Disposition, evaluate};
 use crate::error::ErrorKind;
 use crate::lsm::entry::Id16;
 use crate::lsm::{Entry, Rotation, State, Tail};
@@ -37,21 +37,21 @@ fn documents_without_room_refuse_the_first_request_for_good_and_later_ones_for_n
         id_kind: Some(IdKind::Uint),
         ..NamespaceSchema::default()
     });
-    let gathered = Gathered {
+    let gathered = GroupInputs {
         beyond: [DocId::Uint(7)].into(),
         most_bytes: 4_711,
-        ..Gathered::default()
+        ..GroupInputs::default()
     };
     let requests = [patch(7), patch(8), patch(7)];
     let group = evaluate(&state, &Tail::default(), gathered, &requests, Id16(1));
-    let fates = group.expect("a group").fates;
+    let dispositions = group.expect("a group").dispositions;
     let [
-        Fate::Refused(first),
-        Fate::Applies(second),
-        Fate::Refused(third),
-    ] = fates.as_slice()
+        Disposition::Refused(first),
+        Disposition::Applies(second),
+        Disposition::Refused(third),
+    ] = dispositions.as_slice()
     else {
-        panic!("other fates: {fates:?}");
+        panic!("other fates: {dispositions:?}");
     };
     assert_eq!(first.kind(), ErrorKind::TooLarge, "{first}");
     assert_eq!(second.rows_patched, Some(0));
@@ -83,7 +83,7 @@ fn request(key: &str, upserts: &[i64], deletes: &[i64]) -> Request {
 /// The commit that `requests` produce in an empty namespace.
 fn commit_of(requests: &[Request]) -> Commit {
     let state = State::initial(Rotation::default());
-    let nothing = Gathered::default();
+    let nothing = GroupInputs::default();
     let group = evaluate(&state, &Tail::default(), nothing, requests, Id16(1));
     group.expect("a group").commit.expect("an entry")
 }

@@ -54,15 +54,15 @@ impl BoundPer {
         self.attrs.iter().copied()
     }
 
-    pub(super) fn resolve<'a>(&self, batch: &'a RecordBatch) -> AlikeColumns<'a> {
-        AlikeColumns(self.attrs().map(|attr| column_of(attr, batch)).collect())
+    pub(super) fn resolve<'a>(&self, batch: &'a RecordBatch) -> GroupKeyColumns<'a> {
+        GroupKeyColumns(self.attrs().map(|attr| column_of(attr, batch)).collect())
     }
 }
 
 /// The group key columns of a batch.
-pub(super) struct AlikeColumns<'a>(Vec<Option<ScalarColumn<'a>>>);
+pub(super) struct GroupKeyColumns<'a>(Vec<Option<ScalarColumn<'a>>>);
 
-impl AlikeColumns<'_> {
+impl GroupKeyColumns<'_> {
     pub(super) fn encode(&self, row: usize) -> Box<[u8]> {
         let mut bytes = Vec::new();
         for column in &self.0 {

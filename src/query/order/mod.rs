@@ -23,7 +23,7 @@ use super::request::OrderKey;
 use super::score::BoundScore;
 use crate::error::{Error, Result};
 use crate::filter::{Columns, RowMask, Target};
-use crate::index::{Indexed, Lookup, TopKey};
+use crate::index::{IndexCoverage, Lookup, TopKey};
 use crate::rows::sparse;
 use crate::types::{AttrId, AttributeType, NamespaceSchema, ScalarType, Value, limits};
 
@@ -88,9 +88,9 @@ impl BoundOrder {
                 }
                 Target::Attribute(attr) => match lookup(attr) {
                     // All rows tie.
-                    Indexed::Absent => {}
-                    Indexed::By(index) => found.push(TopKey::Column { index, descending }),
-                    Indexed::Not => return None,
+                    IndexCoverage::Absent => {}
+                    IndexCoverage::By(index) => found.push(TopKey::Column { index, descending }),
+                    IndexCoverage::Not => return None,
                 },
             }
         }
@@ -197,7 +197,7 @@ impl SortKey {
 
 /// A collected row.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Ranked {
+pub struct RankedRow {
     /// The sort key.
     pub key: SortKey,
     /// The caller's batch index.
@@ -208,13 +208,13 @@ pub struct Ranked {
     pub alike: Box<[u8]>,
 }
 
-impl Ord for Ranked {
+impl Ord for RankedRow {
     fn cmp(&self, other: &Self) -> Ordering {
         (&self.key, self.batch, self.row).cmp(&(&other.key, other.batch, other.row))
     }
 }
 
-impl PartialOrd for Ranked {
+impl PartialOrd for RankedRow {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
@@ -225,17 +225,17 @@ impl PartialOrd for Ranked {
 pub struct OrderTop {
     order: Arc<BoundOrder>,
     k: usize,
-    kept: Kept,
+    kept: TopBuffer,
     scratch: Vec<u8>,
 }
 
 #[derive(Debug, Clone)]
-enum Kept {
+enum TopBuffer {
     /// A top-k heap, worst on top.
-    First(BinaryHeap<Ranked>),
+    First(BinaryHeap<RankedRow>),
     /// A buffer periodically truncated to `k` rows; `last` is the k-th key, once there is one.
     Cut {
-        rows: Vec<Ranked>,
+        rows: Vec<RankedRow>,
         last: Option<SortKey>,
     },
 }
@@ -244,8 +244,8 @@ impl OrderTop {
     /// Creates an empty collector.
     pub fn new(order: Arc<BoundOrder>, k: usize) -> Self {
         let kept = match order.per {
-            None => Kept::First(BinaryHeap::with_capacity(k.min(RESERVED_MAX))),
-            Some(_) => Kept::Cut {
+            None => TopBuffer::First(BinaryHeap::with_capacity(k.min(RESERVED_MAX))),
+            Some(_) => TopBuffer::Cut {
                 rows: Vec::new(),
                 last: None,
             },
@@ -291,13 +291,13 @@ impl OrderTop {
             // Compare in the scratch buffer first, so a non-competitive row allocates nothing.
             columns.encode(row, &mut self.scratch);
             match &mut self.kept {
-                Kept::First(heap) => offer(heap, self.k, &self.scratch, batch_index, row),
-                Kept::Cut { rows, last } => {
+                TopBuffer::First(heap) => offer(heap, self.k, &self.scratch, batch_index, row),
+                TopBuffer::Cut { rows, last } => {
                     let is_late = |last: &SortKey| *self.scratch >= *last.0;
                     if last.as_ref().is_some_and(is_late) {
                         continue;
                     }
-                    rows.push(Ranked {
+                    rows.push(RankedRow {
                         key: SortKey(self.scratch.as_slice().into()),
                         batch: batch_index,
                         row,
@@ -317,10 +317,10 @@ impl OrderTop {
     }
 
     /// Returns the rows kept, in order.
-    pub fn into_sorted(self) -> Vec<Ranked> {
+    pub fn into_sorted(self) -> Vec<RankedRow> {
         match self.kept {
-            Kept::First(heap) => heap.into_sorted_vec(),
-            Kept::Cut { mut rows, .. } => {
+            TopBuffer::First(heap) => heap.into_sorted_vec(),
+            TopBuffer::Cut { mut rows, .. } => {
                 cut(&mut rows, self.k, self.order.per.as_ref(), |row| &row.alike);
                 rows
             }
@@ -328,8 +328,8 @@ impl OrderTop {
     }
 }
 
-fn offer(heap: &mut BinaryHeap<Ranked>, k: usize, key: &[u8], batch: usize, row: usize) {
-    let ranked = || Ranked {
+fn offer(heap: &mut BinaryHeap<RankedRow>, k: usize, key: &[u8], batch: usize, row: usize) {
+    let ranked = || RankedRow {
         key: SortKey(key.into()),
         batch,
         row,

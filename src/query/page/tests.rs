@@ -6,7 +6,7 @@ use crate::error::Result;
 use crate::filter::{self, RowMask};
 use crate::query::order::OrderTop;
 use crate::query::order::tests::{batch_of, cells, key, schema, text};
-use crate::query::reply::Found;
+use crate::query::reply::SubqueryResult;
 use crate::query::request::{
     Aggregate, Consistency, Fold, GroupBy, Include, LimitPer, OrderKey, Paging, Query, RankBy,
     ScoreExpr,
@@ -111,7 +111,7 @@ offset: 0,
             let mut totals = Totals::new(plan);
             totals.offer_rows(&batch, &mask).expect("short keys");
             match totals.finish().expect("counts") {
-                (Found::Groups { groups, .. }, next) => (groups, next),
+                (SubqueryResult::Groups { groups, .. }, next) => (groups, next),
                 other => panic!("no groups: {other:?}"),
             }
         };

@@ -13,7 +13,7 @@ use crate::types::{AttrId, AttributeType, NamespaceSchema, ScalarType, Value};
 
 /// The properties of an expression's values that validation needs.
 #[derive(Debug, Clone, Copy)]
-struct Nature {
+struct ValueProperties {
     /// Whether values can be negative.
     signed: bool,
     /// Whether values are milliseconds.
@@ -41,8 +41,8 @@ fn bind(
     expr: &ScoreExpr,
     schema: &NamespaceSchema,
     texts: &mut Vec<Arc<TextClause>>,
-) -> Result<(Node, Nature)> {
-    const PLAIN: Nature = Nature {
+) -> Result<(Node, ValueProperties)> {
+    const PLAIN: ValueProperties = ValueProperties {
         signed: false,
         is_time: false,
     };
@@ -59,7 +59,7 @@ fn bind(
         }
         ScoreExpr::Attribute(name) => {
             let (attr, kind) = numeric(name, schema)?;
-            let nature = Nature {
+            let nature = ValueProperties {
                 signed: kind != ScalarType::Uint,
                 is_time: kind == ScalarType::Datetime,
             };
@@ -67,7 +67,7 @@ fn bind(
         }
         ScoreExpr::Dist { attribute, origin } => {
             let (attr, kind) = numeric(attribute, schema)?;
-            let nature = Nature {
+            let nature = ValueProperties {
                 signed: false,
                 is_time: kind == ScalarType::Datetime,
             };
@@ -126,8 +126,8 @@ fn bind_all(
     clauses: &[ScoreExpr],
     schema: &NamespaceSchema,
     texts: &mut Vec<Arc<TextClause>>,
-) -> Result<(Vec<Node>, Nature)> {
-    let mut all = Nature {
+) -> Result<(Vec<Node>, ValueProperties)> {
+    let mut all = ValueProperties {
         signed: false,
         is_time: !clauses.is_empty(),
     };
@@ -141,7 +141,7 @@ fn bind_all(
     Ok((nodes, all))
 }
 
-fn not_negative(nature: Nature, what: &str) -> Result<()> {
+fn not_negative(nature: ValueProperties, what: &str) -> Result<()> {
     if !nature.signed {
         return Ok(());
     }
@@ -151,7 +151,7 @@ fn not_negative(nature: Nature, what: &str) -> Result<()> {
     )))
 }
 
-fn check_midpoint(curve: Curve, nature: Nature, what: &str) -> Result<()> {
+fn check_midpoint(curve: Curve, nature: ValueProperties, what: &str) -> Result<()> {
     match curve.is_duration && !nature.is_time {
         false => Ok(()),
         true => Err(Error::invalid(format!(
@@ -192,7 +192,7 @@ fn bind_origin(name: &str, kind: ScalarType, origin: &RawValue) -> Result<Origin
         Value::Float(value) => Origin::Float(value),
         other => {
             return Err(Error::internal(format!(
-                "the origin of `{name}` is no number: {other:?}"
+                "the origin of `{name}` is not a number: {other:?}"
             )));
         }
     })

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::error::{Error, Result};
 use crate::query::order::not_found;
 use crate::rows::number_column;
-use crate::text::{self, NoQuery};
+use crate::text::{self, TextQueryError};
 use crate::types::document::RawValue;
 use crate::types::{AttrId, FullText, NamespaceSchema, limits};
 
@@ -69,14 +69,14 @@ impl TextClause {
     }
 }
 
-fn no_query(name: &str, query: &RawValue, why: NoQuery) -> Error {
+fn no_query(name: &str, query: &RawValue, why: TextQueryError) -> Error {
     let most = limits::TEXT_QUERY_CHARS_MAX;
     Error::invalid(match why {
-        NoQuery::Type(expected) => format!(
+        TextQueryError::Type(expected) => format!(
             "invalid input `{}` for rank_by field \"{name}\", expecting {expected}",
             query.type_name()
         ),
-        NoQuery::Length(length) => format!(
+        TextQueryError::Length(length) => format!(
             "query text for attribute `{name}`: expected at most {most} characters, found {length}"
         ),
     })

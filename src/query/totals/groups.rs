@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::Running;
+use super::Accumulator;
 use crate::types::RowMap;
 
 /// The accumulators of a set of groups.
@@ -16,7 +16,7 @@ pub(super) struct Groups {
     /// The same mapping, hashed for the per-row lookup.
     found: RowMap<Arc<[u8]>, usize>,
     /// `width` accumulators per group.
-    running: Vec<Running>,
+    running: Vec<Accumulator>,
     /// Offsets freed by evicted groups.
     free: Vec<usize>,
     key_bytes: usize,
@@ -44,7 +44,7 @@ impl Groups {
         self.key_bytes
     }
 
-    pub(super) fn get_mut(&mut self, key: &[u8]) -> Option<&mut [Running]> {
+    pub(super) fn get_mut(&mut self, key: &[u8]) -> Option<&mut [Accumulator]> {
         let place = *self.found.get(key)?;
         self.running.get_mut(place..place + self.width)
     }
@@ -54,7 +54,7 @@ impl Groups {
     }
 
     /// Inserts a new group with its accumulators.
-    pub(super) fn insert(&mut self, key: Arc<[u8]>, numbers: impl Iterator<Item = Running>) {
+    pub(super) fn insert(&mut self, key: Arc<[u8]>, numbers: impl Iterator<Item = Accumulator>) {
         let place = match self.free.pop() {
             Some(place) => {
                 let old = self.running.iter_mut().skip(place).take(self.width);
@@ -82,7 +82,7 @@ impl Groups {
     }
 
     /// The groups by ascending key.
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&Arc<[u8]>, &[Running])> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&Arc<[u8]>, &[Accumulator])> {
         self.places
             .iter()
             .filter_map(|(key, place)| Some((key, self.running.get(*place..*place + self.width)?)))
@@ -93,11 +93,11 @@ impl Groups {
 mod tests {
     use super::*;
 
-    fn counts(numbers: [u64; 2]) -> impl Iterator<Item = Running> {
-        numbers.into_iter().map(Running::Count)
+    fn counts(numbers: [u64; 2]) -> impl Iterator<Item = Accumulator> {
+        numbers.into_iter().map(Accumulator::Count)
     }
 
-    fn listed(groups: &Groups) -> Vec<(&[u8], Vec<Running>)> {
+    fn listed(groups: &Groups) -> Vec<(&[u8], Vec<Accumulator>)> {
         let groups = groups.iter();
         groups
             .map(|(key, numbers)| (&**key, numbers.to_vec()))

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
-use super::{BoundTotals, Running, Totals, begin};
+use super::{Accumulator, BoundTotals, Totals, begin};
 use crate::error::Result;
 use crate::filter::RowMask;
 use crate::index::{
-    AttributeIndex, Beside, Indexed, Lookup, Names, Pages, Rows, Values, Work, value_of_number,
+    AttributeIndex, ColumnScan, IndexCoverage, Lookup, OrdinalLookup, Pages, Rows, Values, Work,
+    value_of_number,
 };
 use crate::query::key;
 use crate::types::{RowMap, ScalarType, Value, order_bits};
@@ -19,7 +20,7 @@ const NUMBERS_MAX: usize = 1 << 18;
 #[derive(Debug)]
 pub struct IndexedTotals {
     plan: Arc<BoundTotals>,
-    beside: Beside,
+    scan: ColumnScan,
     groups: CodedGroups,
     stage: Stage,
 }
@@ -30,14 +31,14 @@ enum Stage {
     /// Resolving the ordinals of the result groups, one key at a time.
     Names {
         first: Vec<usize>,
-        found: Vec<Option<Named>>,
-        next: Option<Box<Names>>,
+        found: Vec<Option<ResolvedOrdinals>>,
+        next: Option<Box<OrdinalLookup>>,
     },
 }
 
 /// Sorted dictionary ordinals and their values.
 #[derive(Debug)]
-struct Named {
+struct ResolvedOrdinals {
     ordinals: Vec<u32>,
     values: Vec<Value>,
 }
@@ -47,9 +48,9 @@ impl IndexedTotals {
     pub fn new(plan: &Arc<BoundTotals>, rows: Arc<RowMask>, lookup: Lookup<'_>) -> Option<Self> {
         // The index of a scalar column; `Some(None)` if all values are missing.
         let column = |attr| match lookup(attr) {
-            Indexed::Absent => Some(None),
-            Indexed::By(index) if index.column().is_some() => Some(Some(index)),
-            Indexed::By(_) | Indexed::Not => None,
+            IndexCoverage::Absent => Some(None),
+            IndexCoverage::By(index) if index.column().is_some() => Some(Some(index)),
+            IndexCoverage::By(_) | IndexCoverage::Not => None,
         };
         let mut columns = Vec::new();
         let mut keys = Vec::new();
@@ -72,7 +73,7 @@ impl IndexedTotals {
         }
         Some(Self {
             plan: Arc::clone(plan),
-            beside: Beside::new(columns, rows),
+            scan: ColumnScan::new(columns, rows),
             groups: CodedGroups::new(Arc::clone(plan), keys, folds),
             stage: Stage::Rows,
         })
@@ -81,12 +82,12 @@ impl IndexedTotals {
 
 impl Work for IndexedTotals {
     /// The aggregates; `None` if there are too many groups.
-    type Found = Option<Totals>;
+    type Output = Option<Totals>;
 
-    fn go_on(&mut self, pages: &mut Pages) -> Result<Option<Option<Totals>>> {
+    fn resume(&mut self, pages: &mut Pages) -> Result<Option<Option<Totals>>> {
         if let Stage::Rows = self.stage {
             let groups = &mut self.groups;
-            let done = self.beside.go_on(pages, |rows| {
+            let done = self.scan.resume(pages, |rows| {
                 groups.offer(rows);
                 Ok(())
             })?;
@@ -111,12 +112,13 @@ impl Work for IndexedTotals {
                 found.push(None);
                 continue;
             };
-            let names = next.get_or_insert_with(|| Box::new(Names::new(index, ordinals.clone())));
-            let Some(values) = names.go_on(pages)? else {
+            let names =
+                next.get_or_insert_with(|| Box::new(OrdinalLookup::new(index, ordinals.clone())));
+            let Some(values) = names.resume(pages)? else {
                 return Ok(None);
             };
             *next = None;
-            found.push(Some(Named { ordinals, values }));
+            found.push(Some(ResolvedOrdinals { ordinals, values }));
         }
         self.groups
             .totals(first, found)
@@ -199,7 +201,7 @@ struct CodedGroups {
     by_more: Vec<RowMap<(u32, u32), u32>>,
     /// For each key, the (parent group, code) of every group.
     made_from: Vec<Vec<(u32, u32)>>,
-    running: Vec<Running>,
+    running: Vec<Accumulator>,
     /// The group of each selected row in the block.
     ids: Vec<u32>,
 }
@@ -240,7 +242,7 @@ impl CodedGroups {
                     continue;
                 };
                 match (running, sum) {
-                    (Running::Count(count), _) => *count += 1,
+                    (Accumulator::Count(count), _) => *count += 1,
                     (running, Some((values, kind))) => {
                         add(running, kind, values, usize::from(*row));
                     }
@@ -347,7 +349,7 @@ impl CodedGroups {
     }
 
     /// The aggregates of `groups`, in order.
-    fn totals(&self, groups: &[usize], named: &[Option<Named>]) -> Result<Totals> {
+    fn totals(&self, groups: &[usize], named: &[Option<ResolvedOrdinals>]) -> Result<Totals> {
         let mut totals = Totals::new(Arc::clone(&self.plan));
         let width = self.folds.len();
         let mut bytes = Vec::new();
@@ -365,7 +367,7 @@ impl CodedGroups {
     }
 }
 
-fn value_of(code: u32, key: &KeyCodes, named: Option<&Named>) -> Value {
+fn value_of(code: u32, key: &KeyCodes, named: Option<&ResolvedOrdinals>) -> Value {
     let Some(at) = code.checked_sub(1) else {
         return Value::Null;
     };
@@ -386,16 +388,16 @@ fn value_of(code: u32, key: &KeyCodes, named: Option<&Named>) -> Value {
     }
 }
 
-fn add(running: &mut Running, kind: ScalarType, values: &Values, row: usize) {
+fn add(running: &mut Accumulator, kind: ScalarType, values: &Values, row: usize) {
     let Some(number) = values.get(row) else {
         return;
     };
     match (running, kind) {
-        (Running::Integers(sum), ScalarType::Int) => {
+        (Accumulator::Integers(sum), ScalarType::Int) => {
             *sum += i128::from(order_bits::to_int(number));
         }
-        (Running::Integers(sum), ScalarType::Uint) => *sum += i128::from(number),
-        (Running::Floats(sum), ScalarType::Float) => sum.add(order_bits::to_float(number)),
+        (Accumulator::Integers(sum), ScalarType::Uint) => *sum += i128::from(number),
+        (Accumulator::Floats(sum), ScalarType::Float) => sum.add(order_bits::to_float(number)),
         (running, kind) => running.take(kind, number),
     }
 }

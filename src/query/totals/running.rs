@@ -7,7 +7,7 @@ use crate::types::{ScalarType, Timestamp, order_bits};
 
 /// The state of one aggregate for one group.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) enum Running {
+pub(super) enum Accumulator {
     Count(u64),
     Integers(i128),
     Floats(ExactSum),
@@ -29,7 +29,7 @@ pub(super) enum Running {
     },
 }
 
-impl Running {
+impl Accumulator {
     /// Adds a value to a mean, extreme or percentile.
     pub(super) fn take(&mut self, kind: ScalarType, bits: u64) {
         match self {

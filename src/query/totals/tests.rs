@@ -7,8 +7,8 @@ use bytes::Bytes;
 
 use super::{BoundTotals, IndexedTotals, Totals};
 use crate::filter::RowMask;
-use crate::index::{self, Indexed, Pages, Work};
-use crate::query::reply::Found;
+use crate::index::{self, IndexCoverage, Pages, Work};
+use crate::query::reply::SubqueryResult;
 use crate::query::request::{Aggregate, Fold, GroupBy, Paging};
 use crate::rows::RowsBuilder;
 use crate::types::{
@@ -22,7 +22,7 @@ struct Sample {
     schema: NamespaceSchema,
     batch: RecordBatch,
     file: Bytes,
-    indexes: RowMap<AttrId, Indexed>,
+    indexes: RowMap<AttrId, IndexCoverage>,
 }
 
 impl Sample {
@@ -71,8 +71,8 @@ impl Sample {
         let (mut file, mut indexes) = (Vec::new(), RowMap::default());
         for attribute in schema.attributes.values() {
             let indexed = match (attribute.filterable, attribute.id) {
-                (false, _) => Indexed::Not,
-                (true, AttrId(4)) => Indexed::Absent,
+                (false, _) => IndexCoverage::Not,
+                (true, AttrId(4)) => IndexCoverage::Absent,
                 (true, attr) => {
                     let chunks = std::slice::from_ref(&batch);
                     let start = file.len() as u64;
@@ -81,7 +81,7 @@ impl Sample {
                     made.sections
                         .iter()
                         .for_each(|(_, bytes)| file.extend(bytes));
-                    Indexed::By(Arc::new(made.index))
+                    IndexCoverage::By(Arc::new(made.index))
                 }
             };
             indexes.insert(attribute.id, indexed);
@@ -121,18 +121,23 @@ impl Sample {
     }
 
     fn begin(&self, plan: &Arc<BoundTotals>, rows: &RowMask) -> Option<IndexedTotals> {
-        let lookup = |attr: AttrId| self.indexes.get(&attr).cloned().unwrap_or(Indexed::Absent);
+        let lookup = |attr: AttrId| {
+            self.indexes
+                .get(&attr)
+                .cloned()
+                .unwrap_or(IndexCoverage::Absent)
+        };
         IndexedTotals::new(plan, Arc::new(rows.clone()), &lookup)
     }
 
-    fn by_columns(&self, plan: &Arc<BoundTotals>, rows: &RowMask) -> Found {
+    fn by_columns(&self, plan: &Arc<BoundTotals>, rows: &RowMask) -> SubqueryResult {
         let mut work = self.begin(plan, rows).expect("columns tell all");
-        let found = work.go_on(&mut Pages::whole(&self.file)).expect("reads");
+        let found = work.resume(&mut Pages::whole(&self.file)).expect("reads");
         let totals = found.flatten().expect("few groups");
         totals.finish().expect("finite sums").0
     }
 
-    fn by_rows(&self, plan: &Arc<BoundTotals>, rows: &RowMask) -> Found {
+    fn by_rows(&self, plan: &Arc<BoundTotals>, rows: &RowMask) -> SubqueryResult {
         let mut totals = Totals::new(Arc::clone(plan));
         totals.offer_rows(&self.batch, rows).expect("short keys");
         totals.finish().expect("finite sums").0
@@ -224,7 +229,7 @@ fn groups_of_too_many_numbers_are_left_to_rows() {
         schema,
         batch,
         file,
-        indexes: [(attr, Indexed::By(Arc::new(made.index)))]
+        indexes: [(attr, IndexCoverage::By(Arc::new(made.index)))]
             .into_iter()
             .collect(),
     };
@@ -232,7 +237,7 @@ fn groups_of_too_many_numbers_are_left_to_rows() {
     for (n_folds, fits) in [(6, true), (7, false)] {
         let plan = sample.bind(&vec![None; n_folds], &["many"], 10);
         let mut work = sample.begin(&plan, &all).expect("columns tell all");
-        let found = work.go_on(&mut Pages::whole(&sample.file)).expect("reads");
+        let found = work.resume(&mut Pages::whole(&sample.file)).expect("reads");
         assert_eq!(found.expect("is done").is_some(), fits, "{n_folds}");
     }
 }

@@ -17,7 +17,7 @@ pub(super) fn wanted_blocks(file: &CachedFile, ranges: &[Range<u64>]) -> Result<
     let n_blocks = file.bytes.div_ceil(FILE_BLOCK_BYTES);
     if n_blocks != file.sums.len() as u64 || n_blocks > u64::from(u32::MAX) {
         return Err(Error::corrupted(format!(
-            "checksums of `{}` do not fit its {} bytes: expected {n_blocks}, found {}",
+            "checksums of `{}` do not match its {} bytes: expected {n_blocks}, found {}",
             file.path,
             file.bytes,
             file.sums.len()
@@ -41,7 +41,7 @@ pub(super) fn check_range(file: &CachedFile, range: &Range<u64>) -> Result<()> {
         return Ok(());
     }
     Err(Error::corrupted(format!(
-        "range of `{}` is wrong: expected it within its {} bytes, found {} to {}",
+        "range of `{}` is out of bounds: expected it within {} bytes, found {} to {}",
         file.path, file.bytes, range.start, range.end
     )))
 }
@@ -106,7 +106,7 @@ fn cut_one(file: &CachedFile, range: &Range<u64>, blocks: &BTreeMap<u32, Bytes>)
 
 fn lost(file: &CachedFile, block: u32) -> Error {
     Error::internal(format!(
-        "block {block} of `{}` was fetched but is not there",
+        "block {block} of `{}` is missing after its fetch",
         file.path
     ))
 }
@@ -141,7 +141,7 @@ mod tests {
         let error = wanted_blocks(&few, &[]).expect_err("refused");
         assert_eq!(
             error.message(),
-            "checksums of `f` do not fit its 65537 bytes: expected 2, found 1"
+            "checksums of `f` do not match its 65537 bytes: expected 2, found 1"
         );
     }
 

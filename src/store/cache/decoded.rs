@@ -10,7 +10,7 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 
 /// Decoded values, keyed by object path. A path's content never changes.
-pub(super) struct Decoded {
+pub(super) struct ValueCache {
     capacity_bytes: u64,
     /// Logical clock: table accesses get even times, shortcut hits the odd times in between.
     clock: AtomicU64,
@@ -60,7 +60,7 @@ impl Entry {
     }
 }
 
-impl Decoded {
+impl ValueCache {
     pub(super) fn new(capacity_bytes: u64) -> Self {
         Self {
             capacity_bytes,
@@ -179,9 +179,9 @@ impl Table {
     }
 }
 
-impl fmt::Debug for Decoded {
+impl fmt::Debug for ValueCache {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Decoded")
+        f.debug_struct("ValueCache")
             .field("used_bytes", &self.used_bytes())
             .finish_non_exhaustive()
     }
@@ -197,7 +197,7 @@ mod tests {
 
     #[test]
     fn insert_beyond_the_bound_lets_the_least_recently_used_go() {
-        let decoded = Decoded::new(30);
+        let decoded = ValueCache::new(30);
         for n in 0..3 {
             decoded.insert(&path(n), Arc::new(n), 10);
         }
@@ -213,7 +213,7 @@ mod tests {
 
     #[test]
     fn insert_of_a_value_above_the_bound_keeps_it_alone_until_the_next() {
-        let decoded = Decoded::new(30);
+        let decoded = ValueCache::new(30);
         decoded.insert(&path(0), Arc::new(0_u32), 10);
         decoded.insert(&path(1), Arc::new(1_u32), 100);
         assert!(decoded.get::<u32>("0.idx").is_none());
@@ -225,7 +225,7 @@ mod tests {
 
     #[test]
     fn shortcut_needs_no_path_counts_as_a_use_and_ends_with_its_value() {
-        let (decoded, shortcuts) = (Decoded::new(20), Shortcuts::default());
+        let (decoded, shortcuts) = (ValueCache::new(20), Shortcuts::default());
         let get = || {
             decoded
                 .get_by::<u32>((&shortcuts, 0), || path(0))
@@ -245,7 +245,7 @@ mod tests {
 
     #[test]
     fn value_of_low_priority_evicts_nothing_and_is_evicted_first() {
-        let decoded = Decoded::new(20);
+        let decoded = ValueCache::new(20);
         let kept = || {
             (0..4)
                 .filter(|n| decoded.get::<u32>(&path(*n)).is_some())
@@ -261,7 +261,7 @@ mod tests {
 
     #[test]
     fn get_of_another_type_gives_nothing() {
-        let decoded = Decoded::new(30);
+        let decoded = ValueCache::new(30);
         decoded.insert(&path(0), Arc::new(0_u32), 10);
         assert!(decoded.get::<u64>("0.idx").is_none());
     }

@@ -19,8 +19,8 @@ use crate::telemetry::metrics::{CacheMetrics, DiskRead};
 const WAIT_MS: u64 = 100;
 
 /// Reads skipped after a timeout. Doubles with each consecutive timeout, up to the maximum.
-const REST_READS: u32 = 64;
-const REST_READS_MAX: u32 = 16_384;
+const BACKOFF_READS: u32 = 64;
+const BACKOFF_READS_MAX: u32 = 16_384;
 
 /// A part as stored on disk.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -101,13 +101,13 @@ impl PartKey {
 #[derive(Debug)]
 pub(super) struct DiskTier {
     disk: Option<Arc<dyn Disk>>,
-    rest: Mutex<Rest>,
+    backoff: Mutex<Backoff>,
     metrics: CacheMetrics,
 }
 
 /// Backoff after a disk timeout, counted in reads so that it needs no clock.
 #[derive(Debug, Default, Clone, Copy)]
-struct Rest {
+struct Backoff {
     /// Reads still to skip.
     left: u32,
     /// Length of the previous backoff.
@@ -118,7 +118,7 @@ impl DiskTier {
     pub(super) fn new(disk: Option<Arc<dyn Disk>>, metrics: CacheMetrics) -> Self {
         Self {
             disk,
-            rest: Mutex::default(),
+            backoff: Mutex::default(),
             metrics,
         }
     }
@@ -141,16 +141,16 @@ impl DiskTier {
             self.metrics.observe_disk(DiskRead::Absent);
             return None;
         }
-        if self.rests() {
+        if self.should_skip() {
             self.metrics.observe_disk(DiskRead::LeftOut);
             return None;
         }
         let Some(found) = within_ms(WAIT_MS, disk.get(key)).await else {
-            self.was_late();
+            self.record_timeout();
             self.metrics.observe_disk(DiskRead::Late);
             return None;
         };
-        self.rest.lock().last = 0;
+        self.backoff.lock().last = 0;
         let (outcome, bytes) = match found {
             None => (DiskRead::Absent, None),
             Some(part) if part.sum == sum(key, &part.bytes) => (DiskRead::Found, Some(part.bytes)),
@@ -164,29 +164,29 @@ impl DiskTier {
     /// Queues a write of a verified part after a miss, even if the key is present: that entry may be unreadable.
     pub(super) fn put(&self, key: PartKey, bytes: &Bytes) {
         if let Some(disk) = &self.disk
-            && self.rest.lock().left == 0
+            && self.backoff.lock().left == 0
         {
             disk.put(key, StoredPart::new(&key, bytes.clone()));
         }
     }
 
     /// Returns whether to skip this read, and counts down the backoff.
-    fn rests(&self) -> bool {
-        let mut rest = self.rest.lock();
-        let rests = rest.left > 0;
-        rest.left = rest.left.saturating_sub(1);
-        rests
+    fn should_skip(&self) -> bool {
+        let mut backoff = self.backoff.lock();
+        let should_skip = backoff.left > 0;
+        backoff.left = backoff.left.saturating_sub(1);
+        should_skip
     }
 
-    fn was_late(&self) {
-        let mut rest = self.rest.lock();
+    fn record_timeout(&self) {
+        let mut backoff = self.backoff.lock();
         // Concurrent timeouts count once.
-        if rest.left == 0 {
-            rest.last = (2 * rest.last).clamp(REST_READS, REST_READS_MAX);
-            rest.left = rest.last;
+        if backoff.left == 0 {
+            backoff.last = (2 * backoff.last).clamp(BACKOFF_READS, BACKOFF_READS_MAX);
+            backoff.left = backoff.last;
             tracing::warn!(
-                n_reads = rest.left,
-                "cache disk is slow, some reads go past it"
+                n_reads = backoff.left,
+                "cache disk is slow, bypassing it temporarily"
             );
         }
     }

@@ -15,7 +15,7 @@ const STEP: u128 = 0x2360_ed05_1fc6_5da4_4385_df64_9fcc_f645;
 
 /// Replacement cache keys of evicted files.
 #[derive(Debug, Default)]
-pub(super) struct Renamed {
+pub(super) struct RekeyedFiles {
     names: Mutex<BTreeMap<u128, u128>>,
 }
 

@@ -7,7 +7,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::{CachedFile, Inner};
 use crate::error::{Error, ErrorKind, Result};
-use crate::runtime::{FailPoint, Turn, failpoint};
+use crate::runtime::{FailPoint, FairPermit, failpoint};
 
 /// Fetches ascending blocks in one request. Each is verified and copied into its own allocation.
 ///
@@ -22,17 +22,17 @@ pub(super) async fn blocks(
     };
     let run = *first..last + 1;
     let range = file.range_of(&run);
-    let _turn = turn(inner, file).await?;
+    let _permit = permit(inner, file).await?;
     // The body, plus the blocks copied from it.
     let _memory = inner
         .in_flight
         .reserve(2 * (range.end - range.start))
         .await?;
 
-    let mut proved = Vec::with_capacity(wanted.len());
-    let wrong = get(inner, file, &run, wanted, &mut proved).await?;
+    let mut verified = Vec::with_capacity(wanted.len());
+    let wrong = get(inner, file, &run, wanted, &mut verified).await?;
     let (Some(first), Some(last)) = (wrong.first(), wrong.last()) else {
-        return Ok(proved);
+        return Ok(verified);
     };
     let span = first.number..last.number + 1;
     let numbers: Vec<u32> = wrong.iter().map(|block| block.number).collect();
@@ -40,13 +40,13 @@ pub(super) async fn blocks(
         object = %file.path,
         first_block = span.start,
         n_blocks = numbers.len(),
-        "fetched blocks do not match their checksums, they are fetched once more"
+        "checksum mismatch, refetching blocks"
     );
     inner
         .metrics
         .refetched_blocks_total
         .inc_by(numbers.len() as u64);
-    let wrong = get(inner, file, &span, &numbers, &mut proved).await?;
+    let wrong = get(inner, file, &span, &numbers, &mut verified).await?;
     if let Some(block) = wrong.first() {
         inner
             .metrics
@@ -54,7 +54,7 @@ pub(super) async fn blocks(
             .inc_by(wrong.len() as u64);
         return Err(corrupted(file, block));
     }
-    Ok(proved)
+    Ok(verified)
 }
 
 /// Fetches ascending ranges in one request. Returns unverified slices of one allocation.
@@ -68,7 +68,7 @@ pub(super) async fn ranges(
     let (Some(first), Some(last)) = (wanted.first(), wanted.last()) else {
         return Ok(Vec::new());
     };
-    let _turn = turn(inner, file).await?;
+    let _permit = permit(inner, file).await?;
     let _memory = inner.in_flight.reserve(last.end - first.start).await?;
     let body = body(inner, file, first.start..last.end).await?;
     let part = |range: &Range<u64>| {
@@ -79,13 +79,13 @@ pub(super) async fn ranges(
 }
 
 /// Acquires a request permit, shared fairly between namespaces. The first two path components identify the namespace.
-async fn turn(inner: &Inner, file: &CachedFile) -> Result<Turn> {
+async fn permit(inner: &Inner, file: &CachedFile) -> Result<FairPermit> {
     let end = file.path.match_indices('/').nth(1).map(|(at, _)| at);
     let namespace = &file.path[..end.unwrap_or_default()];
-    let turn = inner.gets.take(xxh3_64(namespace.as_bytes())).await;
-    turn.map_err(|_| {
+    let permit = inner.gets.take(xxh3_64(namespace.as_bytes())).await;
+    permit.map_err(|_| {
         Error::unavailable(format!(
-            "block reads are busy: no turn came free within {} ms",
+            "too many concurrent block reads: no permit within {} ms",
             inner.wait_ms
         ))
         .with_retry_after_ms(1_000)
@@ -93,31 +93,31 @@ async fn turn(inner: &Inner, file: &CachedFile) -> Result<Turn> {
 }
 
 /// A block that failed verification.
-struct Wrong {
+struct BadBlock {
     number: u32,
-    found: Found,
+    found: Mismatch,
 }
 
-enum Found {
+enum Mismatch {
     Sum(u32),
     Bytes(usize),
 }
 
-/// Reads a run of blocks. Appends the wanted blocks that verify to `proved` and returns those that do not.
+/// Reads a run of blocks. Appends the wanted blocks that verify to `verified` and returns those that do not.
 async fn get(
     inner: &Inner,
     file: &CachedFile,
     run: &Range<u32>,
     wanted: &[u32],
-    proved: &mut Vec<(u32, Bytes)>,
-) -> Result<Vec<Wrong>> {
+    verified: &mut Vec<(u32, Bytes)>,
+) -> Result<Vec<BadBlock>> {
     let range = file.range_of(run);
     let body = body(inner, file, range.clone()).await?;
     let mut wrong = Vec::new();
     for &number in wanted {
-        match prove(file, number, &body, range.start) {
-            Ok(bytes) => proved.push((number, Bytes::copy_from_slice(bytes))),
-            Err(found) => wrong.push(Wrong { number, found }),
+        match verify(file, number, &body, range.start) {
+            Ok(bytes) => verified.push((number, Bytes::copy_from_slice(bytes))),
+            Err(found) => wrong.push(BadBlock { number, found }),
         }
     }
     Ok(wrong)
@@ -147,23 +147,23 @@ fn flipped(body: &Bytes) -> Bytes {
 }
 
 /// Verifies a block within a body starting at `body_start`, and returns its bytes.
-fn prove<'a>(
+fn verify<'a>(
     file: &CachedFile,
     number: u32,
     body: &'a Bytes,
     body_start: u64,
-) -> Result<&'a [u8], Found> {
+) -> Result<&'a [u8], Mismatch> {
     let range = file.range_of(&(number..number + 1));
     let within = (range.start - body_start) as usize..(range.end - body_start) as usize;
     let Some(bytes) = body.get(within.clone()) else {
-        return Err(Found::Bytes(body.len().saturating_sub(within.start)));
+        return Err(Mismatch::Bytes(body.len().saturating_sub(within.start)));
     };
     let sum = crc32c::crc32c(bytes);
     // The reader has checked that there is a checksum for each block.
     if file.sums.get(number as usize) == Some(&sum) {
         Ok(bytes)
     } else {
-        Err(Found::Sum(sum))
+        Err(Mismatch::Sum(sum))
     }
 }
 
@@ -178,7 +178,7 @@ pub(super) fn blocks_in(
         (0..file.sums.len() as u32).skip_while(move |number| file.start_of(*number) < start);
     let numbers = numbers.take_while(move |number| file.start_of(*number) < end);
     numbers.filter_map(move |number| {
-        let block = prove(file, number, bytes, start).ok()?;
+        let block = verify(file, number, bytes, start).ok()?;
         Some((number, Bytes::copy_from_slice(block)))
     })
 }
@@ -188,7 +188,7 @@ fn missing(file: &CachedFile) -> Error {
         ErrorKind::Unavailable,
         "object_missing",
         format!(
-            "object `{}` is not there: it may have been replaced",
+            "object `{}` is missing: it may have been replaced",
             file.path
         ),
     )
@@ -196,17 +196,17 @@ fn missing(file: &CachedFile) -> Error {
     .with_retry_after_ms(1_000)
 }
 
-fn corrupted(file: &CachedFile, block: &Wrong) -> Error {
+fn corrupted(file: &CachedFile, block: &BadBlock) -> Error {
     let range = file.range_of(&(block.number..block.number + 1));
     let (expected, found) = match block.found {
-        Found::Sum(found) => {
+        Mismatch::Sum(found) => {
             let expected = file.sums.get(block.number as usize).copied();
             (
                 format!("crc32c {:08x}", expected.unwrap_or_default()),
                 format!("crc32c {found:08x}"),
             )
         }
-        Found::Bytes(found) => (
+        Mismatch::Bytes(found) => (
             format!("{} bytes", range.end - range.start),
             format!("{found} bytes"),
         ),

@@ -21,10 +21,10 @@ use crate::error::Error;
 use crate::store::count::RequestCounter;
 
 /// The verified blocks of a flight, or its error.
-pub(super) type Landed = Result<Arc<[(u32, Bytes)]>, Arc<Error>>;
+pub(super) type FlightResult = Result<Arc<[(u32, Bytes)]>, Arc<Error>>;
 
 /// A reader's handle to a flight.
-pub(super) type Wait = Shared<BoxFuture<'static, Landed>>;
+pub(super) type FlightHandle = Shared<BoxFuture<'static, FlightResult>>;
 
 /// A block and its object path: the same content may be missing under one path and present under another.
 type FlightKey = (PartKey, Arc<str>);
@@ -49,7 +49,7 @@ impl Flights {
 #[derive(Clone)]
 struct Flight {
     id: u64,
-    wait: WeakShared<BoxFuture<'static, Landed>>,
+    wait: WeakShared<BoxFuture<'static, FlightResult>>,
     keep: Arc<AtomicBool>,
 }
 
@@ -62,13 +62,13 @@ impl fmt::Debug for Flight {
 }
 
 /// Removes a flight's blocks from the table on completion or cancellation.
-struct Landing {
+struct FlightGuard {
     inner: Arc<Inner>,
     id: u64,
     keys: Vec<FlightKey>,
 }
 
-impl Drop for Landing {
+impl Drop for FlightGuard {
     fn drop(&mut self) {
         let mut table = self.inner.flights.0.lock();
         for key in self.keys.drain(..) {
@@ -91,8 +91,8 @@ pub(super) fn join_or_start(
     absent: &[u32],
     admission: Admission,
     found: &mut BTreeMap<u32, Bytes>,
-) -> Vec<Wait> {
-    let mut joined: BTreeMap<u64, Wait> = BTreeMap::new();
+) -> Vec<FlightHandle> {
+    let mut joined: BTreeMap<u64, FlightHandle> = BTreeMap::new();
     let mut alone = Vec::new();
     let mut n_joined = 0;
     let mut table = inner.flights.0.lock();
@@ -111,7 +111,7 @@ pub(super) fn join_or_start(
             alone.push(block);
         }
     }
-    let mut waits: Vec<Wait> = joined.into_values().collect();
+    let mut waits: Vec<FlightHandle> = joined.into_values().collect();
     for request in coalesced(file, &alone) {
         let blocks = alone[request].to_vec();
         waits.push(start(inner, &mut table, file, blocks, admission));
@@ -132,7 +132,7 @@ fn coalesced(file: &CachedFile, blocks: &[u32]) -> Vec<Range<usize>> {
 }
 
 /// Joins a flight at most once; `false` if its last reader was just dropped.
-fn join(joined: &mut BTreeMap<u64, Wait>, flight: &Flight) -> bool {
+fn join(joined: &mut BTreeMap<u64, FlightHandle>, flight: &Flight) -> bool {
     match joined.entry(flight.id) {
         Entry::Occupied(_) => true,
         Entry::Vacant(entry) => match flight.wait.upgrade() {
@@ -151,7 +151,7 @@ fn start(
     file: &CachedFile,
     blocks: Vec<u32>,
     admission: Admission,
-) -> Wait {
+) -> FlightHandle {
     table.n_begun += 1;
     let id = table.n_begun;
     let keys: Vec<FlightKey> = blocks
@@ -159,12 +159,12 @@ fn start(
         .map(|block| (file.key(*block), Arc::clone(&file.path)))
         .collect();
     let keep = Arc::new(AtomicBool::new(admission == Admission::Keep));
-    let landing = Landing {
+    let guard = FlightGuard {
         inner: Arc::clone(inner),
         id,
         keys: keys.clone(),
     };
-    let wait = counted(fly(landing, file.clone(), blocks, Arc::clone(&keep))).shared();
+    let wait = counted(fly(guard, file.clone(), blocks, Arc::clone(&keep))).shared();
     let Some(weak) = wait.downgrade() else {
         // Unreachable: only a completed future fails to downgrade, and this one was never polled.
         return wait;
@@ -181,12 +181,12 @@ fn start(
 }
 
 async fn fly(
-    landing: Landing,
+    guard: FlightGuard,
     file: CachedFile,
     wanted: Vec<u32>,
     keep: Arc<AtomicBool>,
-) -> Landed {
-    let inner = &landing.inner;
+) -> FlightResult {
+    let inner = &guard.inner;
     let mut blocks = Vec::with_capacity(wanted.len());
     let absent = from_disk(inner, &file, wanted, &mut blocks).await;
     let n_from_disk = blocks.len();
@@ -210,7 +210,7 @@ async fn fly(
             .set(inner.memory.used_bytes() as i64);
     }
     // Deregister last, so that readers always find a block in either the table or memory.
-    drop(landing);
+    drop(guard);
     Ok(blocks.into())
 }
 
@@ -234,7 +234,9 @@ async fn from_disk(
 }
 
 /// Attributes a flight's requests to the reader that started it, whichever reader polls it.
-fn counted(flight: impl Future<Output = Landed> + Send + 'static) -> BoxFuture<'static, Landed> {
+fn counted(
+    flight: impl Future<Output = FlightResult> + Send + 'static,
+) -> BoxFuture<'static, FlightResult> {
     match RequestCounter::current() {
         Some(counter) => async move { counter.scope(flight).await }.boxed(),
         None => flight.boxed(),

@@ -40,16 +40,16 @@ const BUFFER_BYTES: usize = 16 << 20;
 /// Write buffer size for parts smaller than a page, bytes.
 const SMALL_BUFFER_BYTES: usize = 4 << 20;
 
-type Room = HybridCache<PartKey, StoredPart>;
+type Partition = HybridCache<PartKey, StoredPart>;
 
 /// A disk cache in a local directory.
 pub struct CacheFolder {
     path: PathBuf,
     /// Parts that every query needs, isolated so that other parts cannot evict them.
-    sources: Room,
+    sources: Partition,
     /// Small parts, such as single-row vectors. Each part costs about 50 bytes of memory, so these must not crowd out the rest.
-    small: Room,
-    others: Room,
+    small: Partition,
+    others: Partition,
     bytes: u64,
     /// Held while the directory is in use.
     _lock: File,
@@ -62,15 +62,15 @@ impl CacheFolder {
     pub async fn open(path: &Path, bytes: u64) -> Result<Self> {
         let lock = lock(path)?;
         let share_bytes = bytes / SHARE;
-        let room = async |name, bytes, buffer_bytes| {
+        let partition = async |name, bytes, buffer_bytes| {
             let folder = path.join(FORMAT).join(name);
-            let opened = open_room(&folder, bytes, buffer_bytes).await;
+            let opened = open_partition(&folder, bytes, buffer_bytes).await;
             opened.map_err(|error| unusable(path, &error))
         };
         Ok(Self {
-            sources: room("sources", share_bytes, BUFFER_BYTES).await?,
-            small: room("small", share_bytes, SMALL_BUFFER_BYTES).await?,
-            others: room("others", bytes - 2 * share_bytes, BUFFER_BYTES).await?,
+            sources: partition("sources", share_bytes, BUFFER_BYTES).await?,
+            small: partition("small", share_bytes, SMALL_BUFFER_BYTES).await?,
+            others: partition("others", bytes - 2 * share_bytes, BUFFER_BYTES).await?,
             path: path.to_owned(),
             bytes,
             _lock: lock,
@@ -79,20 +79,20 @@ impl CacheFolder {
 
     /// Waits until all queued writes have completed or failed.
     pub async fn written(&self) {
-        for room in [&self.sources, &self.small, &self.others] {
+        for partition in [&self.sources, &self.small, &self.others] {
             // foyer 0.22 panics here if its files could not grow on a full disk. That must not bring down the server.
-            let written = AssertUnwindSafe(async { room.storage().wait().await });
+            let written = AssertUnwindSafe(async { partition.storage().wait().await });
             if written.catch_unwind().await.is_err() {
-                tracing::warn!(folder = %self.path.display(), "cache folder was not written to the end");
+                tracing::warn!(folder = %self.path.display(), "pending disk cache writes did not complete");
             }
         }
     }
 
     /// Returns the partition that may contain a part.
-    fn holder(&self, key: &PartKey) -> Option<&Room> {
-        let rooms = [&self.sources, &self.small, &self.others];
-        let mut rooms = rooms.into_iter();
-        rooms.find(|room| room.storage().may_contains(key))
+    fn holder(&self, key: &PartKey) -> Option<&Partition> {
+        let partitions = [&self.sources, &self.small, &self.others];
+        let mut partitions = partitions.into_iter();
+        partitions.find(|partition| partition.storage().may_contains(key))
     }
 }
 
@@ -116,7 +116,11 @@ fn unusable(path: &Path, reason: &dyn fmt::Display) -> Error {
     ))
 }
 
-async fn open_room(folder: &Path, bytes: u64, buffer_bytes: usize) -> foyer::Result<Room> {
+async fn open_partition(
+    folder: &Path,
+    bytes: u64,
+    buffer_bytes: usize,
+) -> foyer::Result<Partition> {
     let size = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);
     let unit_bytes = (bytes / UNITS).clamp(UNIT_BYTES.0, UNIT_BYTES.1);
     let device = FsDeviceBuilder::new(folder).with_capacity(size(bytes));
@@ -157,12 +161,12 @@ impl Disk for CacheFolder {
     }
 
     fn put(&self, key: PartKey, part: StoredPart) {
-        let room = match part.bytes.len() {
+        let partition = match part.bytes.len() {
             _ if key.is_source() => &self.sources,
             0..PAGE_BYTES => &self.small,
             _ => &self.others,
         };
-        drop(room.storage_writer(key).insert(part));
+        drop(partition.storage_writer(key).insert(part));
     }
 }
 

@@ -58,7 +58,7 @@ impl MemoryTier {
             return;
         }
         if let Err(error) = self.blocks.resize(self.capacity.saturating_sub(bytes)) {
-            tracing::warn!(%error, "memory of the cache keeps its size");
+            tracing::warn!(%error, "cannot resize the memory cache");
         }
     }
 

@@ -18,7 +18,7 @@ use futures::future::try_join_all;
 
 use super::{Bucket, count};
 use crate::error::Result;
-use crate::runtime::{FairTurns, MemoryBudget, Permit, TurnLimits};
+use crate::runtime::{FairSemaphore, MemoryBudget, Permit, SemaphoreLimits};
 use crate::telemetry::metrics::CacheMetrics;
 use crate::types::{ObjectRef, limits};
 
@@ -38,9 +38,9 @@ mod source;
 #[allow(clippy::single_range_in_vec_init, reason = "one range is asked for")]
 mod tests;
 
-use decoded::{Decoded, Priority};
+use decoded::{Priority, ValueCache};
 use disk::DiskTier;
-use evict::Renamed;
+use evict::RekeyedFiles;
 use flight::Flights;
 use memory::MemoryTier;
 
@@ -68,7 +68,7 @@ pub enum Admission {
     /// Caches the blocks, evicting others.
     Keep,
     /// Bypasses the cache, unless another reader of the same flight requests admission.
-    PassBy,
+    Bypass,
 }
 
 /// Cache limits.
@@ -132,14 +132,14 @@ struct Inner {
     bucket: Arc<dyn Bucket>,
     memory: MemoryTier,
     disk: DiskTier,
-    decoded: Decoded,
-    selected: Decoded,
-    codes: Decoded,
-    renamed: Renamed,
+    decoded: ValueCache,
+    selected: ValueCache,
+    codes: ValueCache,
+    renamed: RekeyedFiles,
     selected_bytes_max: u64,
     scan_bytes: u64,
     flights: Flights,
-    gets: FairTurns,
+    gets: FairSemaphore,
     in_flight: MemoryBudget,
     work: MemoryBudget,
     wait_ms: u64,
@@ -177,14 +177,14 @@ impl BlockCache {
             bucket,
             memory: MemoryTier::new(limits.capacity_bytes, codes_bytes),
             disk: DiskTier::new(disk, metrics.clone()),
-            decoded: Decoded::new(limits.decoded_bytes),
-            selected: Decoded::new(limits.selected_bytes),
-            codes: Decoded::new(codes_bytes),
-            renamed: Renamed::default(),
+            decoded: ValueCache::new(limits.decoded_bytes),
+            selected: ValueCache::new(limits.selected_bytes),
+            codes: ValueCache::new(codes_bytes),
+            renamed: RekeyedFiles::default(),
             selected_bytes_max: limits.selected_bytes / 4,
             scan_bytes: limits.scan_bytes,
             flights: Flights::default(),
-            gets: FairTurns::new(TurnLimits {
+            gets: FairSemaphore::new(SemaphoreLimits {
                 total: limits.in_flight_gets.max(1),
                 per_key: limits.in_flight_gets.max(1),
                 // Every waiter belongs to a read that was already admitted.
@@ -297,7 +297,7 @@ impl BlockCache {
     /// Errors: `Unavailable` with a retry delay on timeout. Cancel safe: nothing is reserved. To avoid deadlock, a
     /// holder must not wait for another reservation, directly or through another task.
     pub async fn reserve_work(&self, bytes: u64) -> Result<Permit> {
-        self.0.work.reserve_most(bytes).await
+        self.0.work.reserve_clamped(bytes).await
     }
 
     /// Capacity of the disk tier, or of memory if there is no disk, bytes.

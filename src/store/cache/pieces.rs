@@ -29,11 +29,11 @@ impl BlockCache {
             self.0.metrics.observe_read(ranges.len(), 0, 0);
         } else {
             let wanted: Vec<Range<u64>> = absent.iter().map(|at| ranges[*at].clone()).collect();
-            let read = self.read(file, &wanted, Admission::PassBy).await?;
+            let read = self.read(file, &wanted, Admission::Bypass).await?;
             for (at, piece) in absent.into_iter().zip(read) {
                 found[at] = Some(match admission {
                     Admission::Keep => self.keep_piece(file, &ranges[at], &piece),
-                    Admission::PassBy => piece,
+                    Admission::Bypass => piece,
                 });
             }
         }
@@ -46,7 +46,7 @@ impl BlockCache {
     /// the fetch. A mismatch falls back to [`BlockCache::read`], which detects corruption.
     ///
     /// Errors: those of [`BlockCache::read`] and `sums`. Cancel safe.
-    pub async fn read_summed<F>(
+    pub async fn read_checksummed<F>(
         &self,
         file: &CachedFile,
         ranges: &[Range<u64>],
@@ -76,7 +76,7 @@ impl BlockCache {
             for (at, mut piece) in absent.into_iter().zip(fetched.into_iter().flatten()) {
                 if sums.next() != Some(crc32c::crc32c(&piece)) {
                     let range = std::slice::from_ref(&ranges[at]);
-                    let read = self.read(file, range, Admission::PassBy).await?;
+                    let read = self.read(file, range, Admission::Bypass).await?;
                     piece = read.into_iter().next().unwrap_or_default();
                 }
                 found[at] = Some(self.keep_piece(file, &ranges[at], &piece));

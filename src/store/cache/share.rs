@@ -56,7 +56,7 @@ impl ScanShare {
         let before = self.0.taken.fetch_add(bytes, Ordering::Relaxed);
         match before.saturating_add(bytes) <= self.0.bytes {
             true => Admission::Keep,
-            false => Admission::PassBy,
+            false => Admission::Bypass,
         }
     }
 }
@@ -70,7 +70,7 @@ mod tests {
         let scan = Purpose::Scan(ScanShare::new(10));
         assert_eq!(scan.admission(6), Admission::Keep);
         assert_eq!(scan.clone().admission(4), Admission::Keep);
-        assert_eq!(scan.admission(1), Admission::PassBy);
+        assert_eq!(scan.admission(1), Admission::Bypass);
         assert_eq!(Purpose::Rows.admission(u64::MAX), Admission::Keep);
     }
 
@@ -85,8 +85,8 @@ mod tests {
         }
         let half = Purpose::Scan(ScanShare::for_file(10, 8, 20));
         assert_eq!(half.admission(4), Admission::Keep);
-        assert_eq!(half.admission(1), Admission::PassBy);
+        assert_eq!(half.admission(1), Admission::Bypass);
         let nothing = Purpose::Scan(ScanShare::for_file(10, 0, 0));
-        assert_eq!(nothing.admission(1), Admission::PassBy);
+        assert_eq!(nothing.admission(1), Admission::Bypass);
     }
 }

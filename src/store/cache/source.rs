@@ -30,9 +30,9 @@ impl BlockCache {
             return Ok(kept);
         }
         let ranges = std::slice::from_ref(&range);
-        let read = self.read(file, ranges, Admission::PassBy).await?;
+        let read = self.read(file, ranges, Admission::Bypass).await?;
         let only = read.into_iter().next();
-        let bytes = only.ok_or_else(|| Error::internal("a read of one range gave none"))?;
+        let bytes = only.ok_or_else(|| Error::internal("a single-range read returned no range"))?;
         self.keep_source(file.hash, start, &bytes);
         Ok(bytes)
     }

@@ -11,8 +11,8 @@ use proptest::prelude::*;
 use super::{Admission, BlockCache, CacheLimits, CachedFile, Disk, Purpose, ScanShare};
 use crate::error::ErrorKind;
 use crate::store::Bucket;
-use crate::store::count::{Counting, RequestCounter};
-use crate::store::fault::{FaultRates, Faulty, Point, ReadFault};
+use crate::store::count::{CountingLayer, RequestCounter};
+use crate::store::fault::{FaultLayer, FaultRates, Point, ReadFault};
 use crate::store::object::ObjectBucket;
 use crate::telemetry::Metrics;
 use crate::types::limits;
@@ -25,8 +25,8 @@ const BLOCK: u64 = 64 << 10;
 const BYTES: u64 = 20 * BLOCK + 1_000;
 
 struct Setup {
-    faulty: Arc<Faulty>,
-    counting: Arc<Counting>,
+    faulty: Arc<FaultLayer>,
+    counting: Arc<CountingLayer>,
     cache: BlockCache,
     metrics: Metrics,
     content: Bytes,
@@ -58,8 +58,8 @@ impl Setup {
             .put("seg/a.idx", content.clone())
             .await
             .expect("it is stored");
-        let faulty = Arc::new(Faulty::new(inner, rates, seed));
-        let counting = Arc::new(Counting::new(faulty.clone()));
+        let faulty = Arc::new(FaultLayer::new(inner, rates, seed));
+        let counting = Arc::new(CountingLayer::new(faulty.clone()));
         let metrics = Metrics::new().expect("names are unique");
         let cache = BlockCache::new(counting.clone(), disk, limits, metrics.cache.clone());
         let file = file("seg/a.idx", &content);
@@ -324,7 +324,7 @@ async fn object_that_is_too_short_is_corrupt_and_says_so() {
 async fn read_that_passes_by_keeps_nothing_unless_another_wants_it_kept() {
     let setup = Setup::new().await;
     let whole = [0..BYTES];
-    let pass_by = || setup.cache.read(&setup.file, &whole, Admission::PassBy);
+    let pass_by = || setup.cache.read(&setup.file, &whole, Admission::Bypass);
     let parts = pass_by().await.expect("it is there");
     assert_eq!(parts, std::slice::from_ref(&setup.content));
     assert_eq!((setup.gets(), setup.cache.used_bytes()), (1, 0));
@@ -472,7 +472,7 @@ async fn requests_beyond_the_memory_wait_and_then_end() {
     );
     let pause = setup.faulty.pause(Point::BeforeGet, "b.idx");
     let (file, ranges) = (file("seg/b.idx", &large), [0..24 << 20]);
-    let mut read = Box::pin(cache.read(&file, &ranges, Admission::PassBy));
+    let mut read = Box::pin(cache.read(&file, &ranges, Admission::Bypass));
     assert!(poll!(read.as_mut()).is_pending());
     assert_eq!(setup.gets(), 1, "the others wait");
     pause.release();
@@ -563,6 +563,6 @@ async fn pieces_that_lie_in_more_blocks_than_one_read_may_touch_are_read() {
     let pieces = (0..N_BLOCKS).map(|block| block * BLOCK..block * BLOCK + 16);
     let pieces: Vec<Range<u64>> = pieces.collect();
     let sums = async |absent: Vec<usize>| Ok(vec![crc32c::crc32c(&[0; 16]); absent.len()]);
-    let read = cache.read_summed(&file, &pieces, sums).await;
+    let read = cache.read_checksummed(&file, &pieces, sums).await;
     assert_eq!(read.expect("all of them").len(), pieces.len());
 }

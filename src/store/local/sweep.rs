@@ -14,7 +14,7 @@ pub(super) const ENTRIES_MAX: u64 = 10_000_000;
 
 /// Statistics of a sweep.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Swept {
+pub struct SweepStats {
     /// Temporary files removed.
     pub removed: u64,
     /// Bytes removed.
@@ -32,7 +32,7 @@ pub struct Swept {
 pub(super) struct Sweep {
     now: SystemTime,
     todo: Vec<(PathBuf, usize)>,
-    swept: Swept,
+    swept: SweepStats,
 }
 
 impl Sweep {
@@ -41,12 +41,12 @@ impl Sweep {
         Self {
             now,
             todo: vec![(root.to_owned(), key::KEY_PARTS_MAX)],
-            swept: Swept::default(),
+            swept: SweepStats::default(),
         }
     }
 
     /// Visits one directory; returns the statistics when done.
-    pub(super) fn step(&mut self) -> Option<Swept> {
+    pub(super) fn step(&mut self) -> Option<SweepStats> {
         let Some((dir, depth)) = self.todo.pop() else {
             return Some(self.swept);
         };

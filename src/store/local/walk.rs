@@ -4,7 +4,7 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
-use super::super::{Listed, key};
+use super::super::{ListEntry, key};
 use super::{is_missing, modified};
 
 /// Lists the keys under `root` that match, in byte order.
@@ -13,7 +13,7 @@ pub(super) fn list(
     prefix: &str,
     start_after: Option<&str>,
     limit: Option<usize>,
-) -> io::Result<Vec<Listed>> {
+) -> io::Result<Vec<ListEntry>> {
     let (folder, _) = key::split_prefix(prefix);
     let mut walk = Walk {
         prefix,
@@ -30,7 +30,7 @@ struct Walk<'a> {
     prefix: &'a str,
     start_after: Option<&'a str>,
     limit: usize,
-    rows: Vec<Listed>,
+    rows: Vec<ListEntry>,
 }
 
 impl Walk<'_> {
@@ -51,7 +51,7 @@ impl Walk<'_> {
                 continue;
             }
             match fs::symlink_metadata(&place) {
-                Ok(metadata) => self.rows.push(Listed {
+                Ok(metadata) => self.rows.push(ListEntry {
                     key,
                     size_bytes: metadata.len(),
                     last_modified: modified(&metadata),

@@ -2,13 +2,13 @@ use std::sync::Arc;
 
 use prometheus::{Encoder, Registry, TextEncoder};
 
-use super::super::count::{Counting, RequestCounter, StoreCounts};
-use super::super::dated::Dated;
-use super::super::fault::{CreateFault, FaultRates, Faulty};
-use super::super::instrument::{Instrumented, StoreMetrics};
-use super::super::retry::{RetryPolicy, Retrying};
+use super::super::count::{CountingLayer, RequestCounter, StoreCounts};
+use super::super::dated::DatedBucket;
+use super::super::fault::{CreateFault, FaultLayer, FaultRates};
+use super::super::instrument::{StoreMetrics, TelemetryLayer};
+use super::super::retry::{RetryLayer, RetryPolicy};
 use super::super::{Bucket, CreateOutcome, GetOutcome, StoreError, StoreKind};
-use super::{Counted, Ticking, create, memory, text};
+use super::{CounterEntropy, TickingClock, create, memory, text};
 use crate::types::Timestamp;
 
 const IMPATIENT: RetryPolicy = RetryPolicy {
@@ -19,11 +19,14 @@ const IMPATIENT: RetryPolicy = RetryPolicy {
 };
 
 /// Returns a counting bucket that fails at `rates`, and a retry layer around it.
-fn failing(rates: FaultRates, policy: RetryPolicy) -> (Arc<Counting>, Retrying) {
-    let faulty = Arc::new(Faulty::new(memory(), rates, 7));
-    let counting = Arc::new(Counting::new(faulty));
-    let (clock, entropy) = (Arc::new(Ticking::default()), Arc::new(Counted::default()));
-    let retrying = Retrying::new(counting.clone(), policy, clock, entropy);
+fn failing(rates: FaultRates, policy: RetryPolicy) -> (Arc<CountingLayer>, RetryLayer) {
+    let faulty = Arc::new(FaultLayer::new(memory(), rates, 7));
+    let counting = Arc::new(CountingLayer::new(faulty));
+    let (clock, entropy) = (
+        Arc::new(TickingClock::default()),
+        Arc::new(CounterEntropy::default()),
+    );
+    let retrying = RetryLayer::new(counting.clone(), policy, clock, entropy);
     (counting, retrying)
 }
 
@@ -133,7 +136,7 @@ fn backoff_grows_to_its_bound_and_is_jittered() {
 
 #[tokio::test]
 async fn counts_by_operation_and_bytes_add_up() {
-    let bucket = Counting::new(memory());
+    let bucket = CountingLayer::new(memory());
     create(&bucket, "k", "12345").await;
     let before = bucket.snapshot();
     bucket.get("k").await.expect("it answers");
@@ -153,7 +156,7 @@ async fn counts_by_operation_and_bytes_add_up() {
 
 #[tokio::test]
 async fn counts_of_two_requests_are_kept_apart() {
-    let bucket = Arc::new(Counting::new(memory()));
+    let bucket = Arc::new(CountingLayer::new(memory()));
     let (one, two) = (RequestCounter::default(), RequestCounter::default());
     let reads = |n: usize| {
         let bucket = bucket.clone();
@@ -177,8 +180,8 @@ async fn metrics_name_operation_and_outcome() {
     let registry = Registry::new();
     let metrics = StoreMetrics::register(&registry).expect("a new registry");
     assert!(StoreMetrics::register(&registry).is_err());
-    let faulty = Faulty::scripted(memory(), [(3, CreateFault::Lose), (4, CreateFault::Refuse)]);
-    let bucket = Instrumented::new(Arc::new(faulty), metrics, Arc::new(Ticking::default()));
+    let faulty = FaultLayer::scripted(memory(), [(3, CreateFault::Lose), (4, CreateFault::Refuse)]);
+    let bucket = TelemetryLayer::new(Arc::new(faulty), metrics, Arc::new(TickingClock::default()));
     for key in ["k", "k", "l", "m"] {
         // The fourth is refused.
         let _ = bucket.create(key, text("12345")).await;
@@ -211,20 +214,24 @@ async fn metrics_name_operation_and_outcome() {
 #[tokio::test]
 async fn decorators_keep_the_date_of_a_missing_object() {
     let dated = || -> Arc<dyn Bucket> {
-        Arc::new(Dated::new(memory(), StoreKind::Http, 1_700_000_000_000))
+        Arc::new(DatedBucket::new(
+            memory(),
+            StoreKind::Http,
+            1_700_000_000_000,
+        ))
     };
-    let clock = || Arc::new(Ticking::default());
+    let clock = || Arc::new(TickingClock::default());
     let metrics = StoreMetrics::register(&Registry::new()).expect("a new registry");
     let decorated: [Arc<dyn Bucket>; 4] = [
-        Arc::new(Retrying::new(
+        Arc::new(RetryLayer::new(
             dated(),
             IMPATIENT,
             clock(),
-            Arc::new(Counted::default()),
+            Arc::new(CounterEntropy::default()),
         )),
-        Arc::new(Counting::new(dated())),
-        Arc::new(Instrumented::new(dated(), metrics, clock())),
-        Arc::new(Faulty::new(dated(), FaultRates::default(), 1)),
+        Arc::new(CountingLayer::new(dated())),
+        Arc::new(TelemetryLayer::new(dated(), metrics, clock())),
+        Arc::new(FaultLayer::new(dated(), FaultRates::default(), 1)),
     ];
     for bucket in decorated {
         for outcome in [bucket.get("k").await, bucket.get_range("k", 0..4).await] {

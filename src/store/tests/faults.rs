@@ -1,6 +1,6 @@
 use std::sync::Arc;
 
-use super::super::fault::{CreateFault, FaultRates, Faulty, Point};
+use super::super::fault::{CreateFault, FaultLayer, FaultRates, Point};
 use super::super::{Bucket, CreateOutcome};
 use super::{body, create, memory, text};
 
@@ -17,7 +17,7 @@ async fn script_decides_what_happens_to_each_create() {
     ];
     for (fault, expected, is_there) in cases {
         let inner = memory();
-        let bucket = Faulty::scripted(inner.clone(), [(2, fault)]);
+        let bucket = FaultLayer::scripted(inner.clone(), [(2, fault)]);
         create(&bucket, "first", "1").await;
         let told = match bucket.create("k", text("x")).await {
             Ok(CreateOutcome::Created { .. }) => "created",
@@ -35,7 +35,7 @@ async fn script_decides_what_happens_to_each_create() {
 async fn late_create_happens_when_delivered_and_never_when_dropped() {
     for delivered in [true, false] {
         let inner = memory();
-        let bucket = Faulty::scripted(inner.clone(), [(1, CreateFault::Late)]);
+        let bucket = FaultLayer::scripted(inner.clone(), [(1, CreateFault::Late)]);
         create(&bucket, "k", "late").await;
         assert_eq!(body(inner.as_ref(), "k").await, None);
         if !delivered {
@@ -49,7 +49,7 @@ async fn late_create_happens_when_delivered_and_never_when_dropped() {
 #[tokio::test]
 async fn late_create_happens_during_a_later_operation() {
     let inner = memory();
-    let bucket = Faulty::scripted(inner.clone(), [(1, CreateFault::Late)]);
+    let bucket = FaultLayer::scripted(inner.clone(), [(1, CreateFault::Late)]);
     create(&bucket, "k", "late").await;
     for _ in 0..64 {
         bucket.get("other").await.expect("it answers");
@@ -60,7 +60,7 @@ async fn late_create_happens_during_a_later_operation() {
 #[tokio::test]
 async fn faults_of_one_seed_are_the_same_again() {
     async fn trace(seed: u64) -> Vec<String> {
-        let bucket = Faulty::new(memory(), FaultRates::network(), seed);
+        let bucket = FaultLayer::new(memory(), FaultRates::network(), seed);
         let mut trace = Vec::new();
         for n in 0..200 {
             let key = format!("k{}", n % 50);
@@ -79,7 +79,7 @@ async fn truncated_body_is_shorter() {
         truncate: 1_000,
         ..FaultRates::default()
     };
-    let bucket = Faulty::new(memory(), rates, 1);
+    let bucket = FaultLayer::new(memory(), rates, 1);
     create(&bucket, "k", "0123456789").await;
     let found = body(&bucket, "k").await.expect("it is there");
     assert!(found.len() < 10 && b"0123456789".starts_with(&found));
@@ -87,7 +87,7 @@ async fn truncated_body_is_shorter() {
 
 #[tokio::test]
 async fn pause_holds_one_operation_until_released() {
-    let bucket = Arc::new(Faulty::new(memory(), FaultRates::default(), 1));
+    let bucket = Arc::new(FaultLayer::new(memory(), FaultRates::default(), 1));
     let pause = bucket.pause(Point::AfterCreate, "slot");
     #[allow(clippy::disallowed_methods)] // joined below
     let writer = tokio::spawn({

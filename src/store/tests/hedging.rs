@@ -5,17 +5,17 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use async_trait::async_trait;
 use bytes::Bytes;
 
-use super::super::hedge::Hedging;
-use super::super::{Bucket, CreateOutcome, GetOutcome, Listed, StoreError, StoreKind};
+use super::super::hedge::HedgeLayer;
+use super::super::{Bucket, CreateOutcome, GetOutcome, ListEntry, StoreError, StoreKind};
 use super::{create, memory};
 use crate::runtime::clock::sleep_ms;
 use crate::types::{Clock, Timestamp};
 
 /// The time of a paused runtime.
 #[derive(Debug)]
-struct Virtual(tokio::time::Instant);
+struct VirtualClock(tokio::time::Instant);
 
-impl Clock for Virtual {
+impl Clock for VirtualClock {
     fn now(&self) -> Timestamp {
         Timestamp(0)
     }
@@ -27,14 +27,14 @@ impl Clock for Virtual {
 
 /// A bucket whose range reads take 10 ms, except one in `slow_every`, which takes a second.
 #[derive(Debug)]
-struct Uneven {
+struct UnevenBucket {
     inner: Arc<dyn Bucket>,
     slow_every: u64,
     n_reads: AtomicU64,
 }
 
 #[async_trait]
-impl Bucket for Uneven {
+impl Bucket for UnevenBucket {
     async fn get_range(&self, key: &str, range: Range<u64>) -> Result<GetOutcome, StoreError> {
         let n = self.n_reads.fetch_add(1, Ordering::Relaxed) + 1;
         let is_slow = n.is_multiple_of(self.slow_every);
@@ -59,7 +59,7 @@ impl Bucket for Uneven {
         prefix: &str,
         start_after: Option<&str>,
         limit: Option<usize>,
-    ) -> Result<Vec<Listed>, StoreError> {
+    ) -> Result<Vec<ListEntry>, StoreError> {
         self.inner.list(prefix, start_after, limit).await
     }
 
@@ -80,14 +80,14 @@ impl Bucket for Uneven {
 async fn read(slow_every: u64, n_reads: u64, bytes: u64) -> (Vec<u64>, u64) {
     let inner = memory();
     create(&*inner, "k", "content").await;
-    let uneven = Arc::new(Uneven {
+    let uneven = Arc::new(UnevenBucket {
         inner,
         slow_every,
         n_reads: AtomicU64::new(0),
     });
     #[allow(clippy::disallowed_methods)] // the runtime's clock is paused
-    let clock = Arc::new(Virtual(tokio::time::Instant::now()));
-    let hedging = Hedging::new(Arc::clone(&uneven) as Arc<dyn Bucket>, clock.clone());
+    let clock = Arc::new(VirtualClock(tokio::time::Instant::now()));
+    let hedging = HedgeLayer::new(Arc::clone(&uneven) as Arc<dyn Bucket>, clock.clone());
     let mut times = Vec::new();
     for _ in 0..n_reads {
         let began_ms = clock.monotonic_ms();

@@ -5,18 +5,18 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use prometheus::Registry;
 
-use super::super::case_folding::CaseFolding;
-use super::super::conformance::{self, LAWS};
-use super::super::count::Counting;
-use super::super::fault::{CreateFault, FaultRates, Faulty};
-use super::super::instrument::{Instrumented, StoreMetrics};
+use super::super::case_folding::CaseInsensitiveBucket;
+use super::super::conformance::{self, CHECKS};
+use super::super::count::CountingLayer;
+use super::super::fault::{CreateFault, FaultLayer, FaultRates};
+use super::super::instrument::{StoreMetrics, TelemetryLayer};
 use super::super::local::LocalBucket;
-use super::super::retry::{RetryPolicy, Retrying};
-use super::super::{Bucket, CreateOutcome, GetOutcome, Listed, StoreError, StoreKind};
-use super::{Counted, Ticking, memory};
+use super::super::retry::{RetryLayer, RetryPolicy};
+use super::super::{Bucket, CreateOutcome, GetOutcome, ListEntry, StoreError, StoreKind};
+use super::{CounterEntropy, TickingClock, memory};
 
-async fn assert_lawful(bucket: &dyn Bucket) {
-    let verdict = conformance::check(bucket, &Counted::default()).await;
+async fn assert_conforms(bucket: &dyn Bucket) {
+    let verdict = conformance::check(bucket, &CounterEntropy::default()).await;
     assert_eq!(verdict, Ok(()));
     let left = bucket.list("", None, None).await.expect("it lists");
     assert_eq!(left, [], "scratch objects were left behind");
@@ -24,40 +24,40 @@ async fn assert_lawful(bucket: &dyn Bucket) {
 
 #[tokio::test]
 async fn laws_on_memory_hold() {
-    assert_lawful(memory().as_ref()).await;
+    assert_conforms(memory().as_ref()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn laws_on_local_hold() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let bucket = LocalBucket::open(dir.path()).await.expect("it opens");
-    assert_lawful(&bucket).await;
+    assert_conforms(&bucket).await;
 }
 
 #[tokio::test]
 async fn laws_on_each_decorator_hold() {
-    let clock = Arc::new(Ticking::default());
-    let entropy = Arc::new(Counted::default());
+    let clock = Arc::new(TickingClock::default());
+    let entropy = Arc::new(CounterEntropy::default());
     let metrics = StoreMetrics::register(&Registry::new()).expect("a new registry");
     let decorated: [Arc<dyn Bucket>; 4] = [
-        Arc::new(Retrying::new(
+        Arc::new(RetryLayer::new(
             memory(),
             RetryPolicy::default(),
             clock.clone(),
             entropy,
         )),
-        Arc::new(Counting::new(memory())),
-        Arc::new(Instrumented::new(memory(), metrics, clock)),
-        Arc::new(Faulty::new(memory(), FaultRates::default(), 1)),
+        Arc::new(CountingLayer::new(memory())),
+        Arc::new(TelemetryLayer::new(memory(), metrics, clock)),
+        Arc::new(FaultLayer::new(memory(), FaultRates::default(), 1)),
     ];
     for bucket in decorated {
-        assert_lawful(bucket.as_ref()).await;
+        assert_conforms(bucket.as_ref()).await;
     }
 }
 
 /// A deliberate conformance defect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Vice {
+enum Defect {
     /// Checks and writes non-atomically.
     CheckThenWrite,
     /// Overwrites on create.
@@ -77,17 +77,17 @@ enum Vice {
 }
 
 #[derive(Debug)]
-struct Broken {
+struct BrokenBucket {
     inner: Arc<dyn Bucket>,
-    vice: Vice,
+    defect: Defect,
 }
 
 #[async_trait]
-impl Bucket for Broken {
+impl Bucket for BrokenBucket {
     async fn create(&self, key: &str, bytes: Bytes) -> Result<CreateOutcome, StoreError> {
         let created = Ok(CreateOutcome::Created { store_date: None });
-        match self.vice {
-            Vice::CheckThenWrite => {
+        match self.defect {
+            Defect::CheckThenWrite => {
                 if !self.inner.get(key).await?.is_missing() {
                     return Ok(CreateOutcome::Exists);
                 }
@@ -95,7 +95,7 @@ impl Bucket for Broken {
                 self.inner.put(key, bytes).await?;
                 created
             }
-            Vice::CreateOverwrites => {
+            Defect::CreateOverwrites => {
                 self.inner.put(key, bytes).await?;
                 created
             }
@@ -103,7 +103,7 @@ impl Bucket for Broken {
         }
     }
     async fn put(&self, key: &str, bytes: Bytes) -> Result<(), StoreError> {
-        if self.vice == Vice::PutKeeps {
+        if self.defect == Defect::PutKeeps {
             return self.inner.create(key, bytes).await.map(|_| ());
         }
         self.inner.put(key, bytes).await
@@ -112,7 +112,7 @@ impl Bucket for Broken {
         self.inner.get(key).await
     }
     async fn get_range(&self, key: &str, range: Range<u64>) -> Result<GetOutcome, StoreError> {
-        if self.vice == Vice::IgnoresRange {
+        if self.defect == Defect::IgnoresRange {
             return self.inner.get(key).await;
         }
         self.inner.get_range(key, range).await
@@ -122,21 +122,21 @@ impl Bucket for Broken {
         prefix: &str,
         start_after: Option<&str>,
         limit: Option<usize>,
-    ) -> Result<Vec<Listed>, StoreError> {
-        let start = match self.vice {
-            Vice::StartsAtKey => start_after.map(|key| key[..key.len() - 1].to_owned()),
+    ) -> Result<Vec<ListEntry>, StoreError> {
+        let start = match self.defect {
+            Defect::StartsAtKey => start_after.map(|key| key[..key.len() - 1].to_owned()),
             _ => start_after.map(str::to_owned),
         };
         let mut rows = self.inner.list(prefix, start.as_deref(), limit).await?;
-        match self.vice {
-            Vice::ForgetsOneKey => drop(rows.pop()),
-            Vice::ListsBackwards => rows.reverse(),
+        match self.defect {
+            Defect::ForgetsOneKey => drop(rows.pop()),
+            Defect::ListsBackwards => rows.reverse(),
             _ => {}
         }
         Ok(rows)
     }
     async fn delete(&self, key: &str) -> Result<(), StoreError> {
-        if self.vice == Vice::DeleteFails && self.inner.get(key).await?.is_missing() {
+        if self.defect == Defect::DeleteFails && self.inner.get(key).await?.is_missing() {
             return Err(StoreError::determinate("delete", key, "no such key"));
         }
         self.inner.delete(key).await
@@ -152,23 +152,23 @@ impl Bucket for Broken {
 #[tokio::test]
 async fn laws_on_broken_bucket_name_the_broken_law() {
     let cases = [
-        (Vice::CheckThenWrite, "create_race"),
-        (Vice::CreateOverwrites, "create_twice"),
-        (Vice::ForgetsOneKey, "list_complete"),
-        (Vice::ListsBackwards, "list_complete"),
-        (Vice::StartsAtKey, "list_start_after"),
-        (Vice::IgnoresRange, "ranges"),
-        (Vice::DeleteFails, "delete_missing"),
-        (Vice::PutKeeps, "put_overwrites"),
+        (Defect::CheckThenWrite, "create_race"),
+        (Defect::CreateOverwrites, "create_twice"),
+        (Defect::ForgetsOneKey, "list_complete"),
+        (Defect::ListsBackwards, "list_complete"),
+        (Defect::StartsAtKey, "list_start_after"),
+        (Defect::IgnoresRange, "ranges"),
+        (Defect::DeleteFails, "delete_missing"),
+        (Defect::PutKeeps, "put_overwrites"),
     ];
-    for (vice, law) in cases {
+    for (defect, check_name) in cases {
         let inner = memory();
-        let bucket = Broken { inner, vice };
-        let violation = conformance::check(&bucket, &Counted::default())
+        let bucket = BrokenBucket { inner, defect };
+        let violation = conformance::check(&bucket, &CounterEntropy::default())
             .await
             .expect_err("a broken bucket must be refused");
-        assert_eq!(violation.law, law, "{vice:?}: {violation}");
-        assert!(LAWS.iter().any(|(name, _)| *name == law));
+        assert_eq!(violation.check_name, check_name, "{defect:?}: {violation}");
+        assert!(CHECKS.iter().any(|(name, _)| *name == check_name));
     }
 }
 
@@ -176,8 +176,8 @@ async fn laws_on_broken_bucket_name_the_broken_law() {
 async fn laws_are_checked_again_where_an_answer_was_lost() {
     for nth in [0, 2, 100, 200, 230] {
         for fault in [CreateFault::Lose, CreateFault::LoseAnswer] {
-            let bucket = Faulty::scripted(memory(), [(nth, fault)]);
-            let verdict = conformance::check(&bucket, &Counted::default()).await;
+            let bucket = FaultLayer::scripted(memory(), [(nth, fault)]);
+            let verdict = conformance::check(&bucket, &CounterEntropy::default()).await;
             assert_eq!(verdict, Ok(()), "create {nth}: {fault:?}");
         }
     }
@@ -186,8 +186,8 @@ async fn laws_are_checked_again_where_an_answer_was_lost() {
 #[tokio::test]
 async fn laws_under_network_faults_never_see_two_winners() {
     for seed in 0..20 {
-        let bucket = Faulty::new(memory(), FaultRates::network(), seed);
-        let verdict = conformance::check(&bucket, &Counted::default()).await;
+        let bucket = FaultLayer::new(memory(), FaultRates::network(), seed);
+        let verdict = conformance::check(&bucket, &CounterEntropy::default()).await;
         // Faults may lose a response, but never produce two winners.
         if let Err(violation) = verdict {
             // No winner is legal here: a duplicated create returns `Exists` to the winner.
@@ -200,7 +200,11 @@ async fn laws_under_network_faults_never_see_two_winners() {
 
 #[tokio::test]
 async fn laws_let_a_directory_ignore_case_and_no_server() {
-    assert_lawful(&CaseFolding::new(StoreKind::Local)).await;
-    let verdict = conformance::check(&CaseFolding::new(StoreKind::Http), &Counted::default()).await;
-    assert_eq!(verdict.expect_err("one key").law, "case_sensitive");
+    assert_conforms(&CaseInsensitiveBucket::new(StoreKind::Local)).await;
+    let verdict = conformance::check(
+        &CaseInsensitiveBucket::new(StoreKind::Http),
+        &CounterEntropy::default(),
+    )
+    .await;
+    assert_eq!(verdict.expect_err("one key").check_name, "case_sensitive");
 }

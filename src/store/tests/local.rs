@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::super::conformance;
-use super::super::local::{LocalBucket, Swept};
+use super::super::local::{LocalBucket, SweepStats};
 use super::super::{Bucket, CreateOutcome, StoreError};
-use super::{Counted, body, create, text};
+use super::{CounterEntropy, body, create, text};
 use crate::error::ErrorKind;
 
 async fn open() -> (tempfile::TempDir, LocalBucket) {
@@ -197,7 +197,7 @@ async fn local_sweep_removes_only_unfinished_files_older_than_an_hour() {
     leave(&dir.path().join("~tmp-outside"), 600);
 
     let swept = bucket.sweep().await.expect("swept");
-    let expected = Swept {
+    let expected = SweepStats {
         removed: 2,
         bytes: 6,
         young: 2,
@@ -271,7 +271,7 @@ async fn local_folders_whose_names_are_used_once_go_when_they_are_empty() {
 #[tokio::test]
 async fn local_check_of_the_laws_leaves_no_folders() {
     let (dir, bucket) = open().await;
-    let verdict = conformance::check(&bucket, &Counted::default()).await;
+    let verdict = conformance::check(&bucket, &CounterEntropy::default()).await;
     assert_eq!(verdict, Ok(()));
     let left = fs::read_dir(root(&dir).join("conformance")).expect("it is there");
     assert_eq!(left.count(), 0);

@@ -20,9 +20,9 @@ mod resolving;
 
 /// A counter as an RNG: unique and deterministic.
 #[derive(Debug, Default)]
-struct Counted(AtomicU64);
+struct CounterEntropy(AtomicU64);
 
-impl Entropy for Counted {
+impl Entropy for CounterEntropy {
     fn next_u128(&self) -> u128 {
         u128::from(self.0.fetch_add(1, Ordering::Relaxed))
     }
@@ -30,9 +30,9 @@ impl Entropy for Counted {
 
 /// A clock that advances 5 ms per read.
 #[derive(Debug, Default)]
-struct Ticking(AtomicU64);
+struct TickingClock(AtomicU64);
 
-impl Clock for Ticking {
+impl Clock for TickingClock {
     fn now(&self) -> Timestamp {
         Timestamp(0)
     }

@@ -226,7 +226,7 @@ async fn failing(status: u16, headers: &str, page: &str) -> Arc<dyn Bucket> {
 
 #[tokio::test]
 async fn error_code_decides_between_missing_refused_and_unclear() {
-    for (status, page, may_pass) in [
+    for (status, page, is_transient) in [
         (404, "<Error><Code>NoSuchKey</Code></Error>", None),
         (404, "<Error><Code>NoSuchBucket</Code></Error>", Some(false)),
         (404, "default backend - 404", Some(true)),
@@ -255,8 +255,8 @@ async fn error_code_decides_between_missing_refused_and_unclear() {
             bucket.delete("k").await.err(),
         ] {
             assert_eq!(
-                error.as_ref().map(StoreError::may_pass),
-                may_pass,
+                error.as_ref().map(StoreError::is_transient),
+                is_transient,
                 "{page}: {error:?}"
             );
         }
@@ -264,7 +264,7 @@ async fn error_code_decides_between_missing_refused_and_unclear() {
             bucket.create("k", text("BODY")).await,
             Ok(CreateOutcome::Unknown(_))
         );
-        assert_eq!(is_unknown, may_pass != Some(false), "{page}");
+        assert_eq!(is_unknown, is_transient != Some(false), "{page}");
     }
 }
 

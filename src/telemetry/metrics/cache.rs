@@ -83,32 +83,32 @@ impl CacheMetrics {
     pub(super) fn new(registrar: &mut Registrar) -> Result<Self> {
         let blocks = registrar.counters(
             "elacsym_cache_blocks_total",
-            "Blocks that reads asked for: in memory (hit), being fetched for another (joined), neither (missed).",
+            "Block lookups: in memory (hit), already in flight (joined), neither (missed).",
             &["outcome"],
         )?;
         let footers = registrar.counters(
             "elacsym_cache_footers_total",
-            "Uses of a segment's footer: in memory (hit), read and decoded (missed).",
+            "Segment footer lookups: in memory (hit), read and decoded (missed).",
             &["outcome"],
         )?;
         let selections = registrar.counters(
             "elacsym_cache_selections_total",
-            "Filters over a segment: rows in memory (hit), found anew (missed).",
+            "Filter result lookups per segment: cached (hit), evaluated (missed).",
             &["outcome"],
         )?;
         let disk_reads = registrar.counters(
             "elacsym_cache_disk_reads_total",
-            "Parts that memory did not have and that the disk of the cache was asked for, by outcome.",
+            "Disk cache reads after a memory miss, by outcome.",
             &["outcome"],
         )?;
         let hits = registrar.counters(
             "elacsym_cache_hits_total",
-            "Reads that a tier of the cache served.",
+            "Cache hits, by tier.",
             &["tier"],
         )?;
         let misses = registrar.counters(
             "elacsym_cache_misses_total",
-            "Reads that a tier of the cache passed on.",
+            "Cache misses, by tier.",
             &["tier"],
         )?;
         let tier = |name| Tier {
@@ -120,18 +120,19 @@ impl CacheMetrics {
             disk: tier("disk"),
             hit_ratio: registrar.float_gauge(
                 "elacsym_cache_hit_ratio",
-                "Share of all reads since the start that memory served.",
+                "Memory cache hit ratio since startup.",
             )?,
-            disk_reads: DiskRead::ALL.map(|outcome| disk_reads.with_label_values(&[outcome.label()])),
+            disk_reads: DiskRead::ALL
+                .map(|outcome| disk_reads.with_label_values(&[outcome.label()])),
             hit_selections: selections.with_label_values(&["hit"]),
             missed_selections: selections.with_label_values(&["missed"]),
             selection_bytes: registrar.gauge(
                 "elacsym_cache_selection_bytes",
-                "Memory that the rows found for filters take.",
+                "Memory used by cached filter results.",
             )?,
             code_bytes: registrar.gauge(
                 "elacsym_cache_code_bytes",
-                "Memory that codes of vectors take which are kept whole.",
+                "Memory used by resident vector codes.",
             )?,
             hit_footers: footers.with_label_values(&["hit"]),
             missed_footers: footers.with_label_values(&["missed"]),
@@ -140,23 +141,23 @@ impl CacheMetrics {
             missed_blocks: blocks.with_label_values(&["missed"]),
             fetched_bytes_total: registrar.counter(
                 "elacsym_cache_fetched_bytes_total",
-                "Bytes that the cache took from the store, gaps and repetitions included.",
+                "Bytes the cache fetched from the store, including gaps and refetches.",
             )?,
             refetched_blocks_total: registrar.counter(
                 "elacsym_cache_refetched_blocks_total",
-                "Blocks that did not match their checksum and were fetched once more.",
+                "Blocks refetched after a checksum mismatch.",
             )?,
             corrupt_blocks_total: registrar.counter(
                 "elacsym_cache_corrupt_blocks_total",
-                "Blocks that did not match their checksum twice: never expected, data needs a human.",
+                "Blocks that failed their checksum twice; needs operator attention.",
             )?,
             used_bytes: registrar.gauge(
                 "elacsym_cache_used_bytes",
-                "Memory that blocks of segment files take.",
+                "Memory used by segment file blocks.",
             )?,
             footer_bytes: registrar.gauge(
                 "elacsym_cache_footer_bytes",
-                "Memory that decoded footers of segments take.",
+                "Memory used by decoded segment footers.",
             )?,
         })
     }

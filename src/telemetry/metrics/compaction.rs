@@ -33,35 +33,35 @@ impl CompactionMetrics {
         Ok(Self {
             attempts: registrar.counters(
                 "elacsym_compactions_total",
-                "Merges that were begun, by trigger and result.",
+                "Merge attempts, by trigger and result.",
                 &["trigger", "result"],
             )?,
             merges_total: registrar
                 .counter("elacsym_compaction_merges_total", "Merges of segments.")?,
             failures_total: registrar.counter(
                 "elacsym_compaction_failures_total",
-                "Merges that failed or came to nothing; segments stay as they are.",
+                "Failed or discarded merges; their inputs are unchanged.",
             )?,
             read_bytes_total: registrar.counter(
                 "elacsym_compaction_read_bytes_total",
-                "Bytes of the documents of segments that were merged.",
+                "Document bytes read by merges.",
             )?,
             written_bytes_total: registrar.counter(
                 "elacsym_compaction_written_bytes_total",
-                "Bytes of the files that merges made.",
+                "Bytes written by merges.",
             )?,
             seconds: registrar.histogram(
                 "elacsym_compaction_seconds",
-                "How long merges took.",
+                "Duration of successful merges.",
                 &SECONDS_BUCKETS,
             )?,
             debt_bytes: registrar.gauge(
                 "elacsym_compaction_debt_bytes",
-                "Logical bytes that wait to be merged, of open namespaces.",
+                "Logical bytes awaiting compaction in open namespaces.",
             )?,
             segments: registrar.histogram(
                 "elacsym_compaction_segments",
-                "Segments of a namespace, each time that it was flushed or merged.",
+                "Segments per namespace, sampled at each flush or merge.",
                 &SEGMENT_BUCKETS,
             )?,
         })

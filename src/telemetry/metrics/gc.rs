@@ -25,23 +25,23 @@ impl GcMetrics {
         Ok(Self {
             passes_total: registrar.counter(
                 "elacsym_gc_passes_total",
-                "Passes of the garbage collection, of one namespace each.",
+                "Garbage collection passes, each over one namespace.",
             )?,
             failures_total: registrar.counter(
                 "elacsym_gc_failures_total",
-                "Passes of the garbage collection that failed; nothing that is needed was deleted.",
+                "Failed garbage collection passes; no live data was deleted.",
             )?,
             deleted_objects_total: registrar.counter(
                 "elacsym_gc_deleted_objects_total",
-                "Objects deleted since nothing referred to them.",
+                "Unreferenced objects deleted.",
             )?,
             deleted_bytes_total: registrar.counter(
                 "elacsym_gc_deleted_bytes_total",
-                "Bytes of objects deleted since nothing referred to them.",
+                "Bytes of unreferenced objects deleted.",
             )?,
             reaped_total: registrar.counter(
                 "elacsym_gc_reaped_total",
-                "Dropped namespaces that ended for ever.",
+                "Dropped namespaces that were permanently deleted.",
             )?,
         })
     }

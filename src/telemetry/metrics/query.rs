@@ -33,7 +33,7 @@ impl QueryMetrics {
             )?,
             request_seconds: registrar.histogram(
                 "elacsym_query_duration_seconds",
-                "Time of a query request in the engine, admission and log check included.",
+                "Query request latency in the engine, including admission and the log check.",
                 &SECONDS_BUCKETS,
             )?,
             validation_errors_total: registrar.counter(
@@ -42,20 +42,20 @@ impl QueryMetrics {
             )?,
             seconds: registrar.histograms(
                 "elacsym_query_seconds",
-                "Time of a query inside the engine, by kind of ranking.",
+                "Query latency in the engine, by kind of ranking.",
                 &["kind"],
             )?,
             scanned_rows_total: registrar.counter(
                 "elacsym_query_scanned_rows_total",
-                "Rows that queries looked at.",
+                "Rows scanned by queries.",
             )?,
             past_states_total: registrar.counter(
                 "elacsym_query_past_states_total",
-                "States of the past that queries had read from the log.",
+                "Historical states rebuilt from the log for queries.",
             )?,
             recall_ratio: registrar.histogram(
                 "elacsym_recall_ratio",
-                "Share of the nearest rows that a search by codes found: one in a thousand is measured.",
+                "Recall of approximate vector searches, sampled at one in a thousand.",
                 &RATIO_BUCKETS,
             )?,
         })

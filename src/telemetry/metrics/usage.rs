@@ -79,12 +79,12 @@ const SIZES: [Size; 4] = [
     (
         "elacsym_wal_size_bytes",
         "elacsym_namespace_wal_size_bytes",
-        "Bytes of the log from the block of the last flush on.",
+        "Log bytes, starting at the block of the last flush.",
         |usage| usage.wal_bytes,
     ),
 ];
 const FILES_HELP: &str = "Bytes of live segments, by kind of file.";
-const LAG_HELP: &str = "Age of the oldest rows in no segment.";
+const LAG_HELP: &str = "Age of the oldest unflushed rows.";
 
 /// Renders namespace metrics. Each scrape uses a fresh registry, so that no series outlives its namespace.
 pub fn render(all: &[Usage]) -> Result<String> {
@@ -105,7 +105,7 @@ fn totals(registrar: &mut Registrar, all: &[Usage]) -> Result<()> {
     registrar
         .gauge(
             "elacsym_namespaces",
-            "Live namespaces that are open, which the sizes cover.",
+            "Open live namespaces, which the size metrics cover.",
         )?
         .set(all.len() as i64);
     for (name, _, help, size) in SIZES {
@@ -163,7 +163,7 @@ fn by_name(registrar: &mut Registrar, busiest: &[(&Usage, Requests)]) -> Result<
     )?;
     let seconds = counters(
         "elacsym_namespace_request_seconds_total",
-        "Time of queries and writes.",
+        "Total time spent in queries and writes.",
     )?;
     for (usage, requests) in busiest {
         let name = usage.name.as_str();

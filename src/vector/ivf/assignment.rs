@@ -1,6 +1,6 @@
 //! The cluster assignment of a joined index: the only part that is expensive to compute.
 
-use super::joint::Joint;
+use super::joint::JointIndex;
 use super::recluster::cluster_rows;
 
 /// Centroids, and the cluster of each row.
@@ -20,12 +20,12 @@ impl Assignment {
     /// doubled or most rows are new.
     pub fn suits(&self, known: usize, rows: usize, padded_dims: usize) -> bool {
         let clusters = self.centroids.len() / padded_dims.max(1);
-        let rows_a_cluster = 2 * cluster_rows(rows);
-        2 * known >= rows && rows <= rows_a_cluster * clusters
+        let rows_per_cluster = 2 * cluster_rows(rows);
+        2 * known >= rows && rows <= rows_per_cluster * clusters
     }
 }
 
-impl Joint {
+impl JointIndex {
     /// Returns the current cluster assignment.
     pub fn assignment(&self) -> Assignment {
         let clusters = self.clusters();

@@ -5,12 +5,12 @@
 
 use std::ops::Range;
 
-use super::chance::Chance;
 use super::clusters::Clusters;
-use super::division::Division;
+use super::division::ClusterMembers;
 use super::index::Index;
 use super::outliers;
 use super::reach::Reach;
+use super::rng::SplitMix64;
 use super::tree::Tree;
 use crate::types::DistanceMetric;
 use crate::vector::rabitq::{RowCodeBits, Space};
@@ -29,7 +29,7 @@ const TIMES_MAX: u64 = 2;
 
 /// Whether an index of `rows` rows is close enough in size to one of `others` rows to reuse its centroids. Underfilled clusters
 /// waste space.
-pub fn is_alike(rows: u64, others: u64) -> bool {
+pub fn is_similar_size(rows: u64, others: u64) -> bool {
     const SHARE_MIN: u64 = 3;
     (others / SHARE_MIN..=TIMES_MAX * others).contains(&rows)
 }
@@ -37,19 +37,19 @@ pub fn is_alike(rows: u64, others: u64) -> bool {
 /// Whether an index of `rows` rows should reuse the centroids of `clusters`.
 pub fn is_shared(rows: u32, clusters: &Clusters) -> bool {
     let most = TIMES_MAX * CLUSTER_ROWS as u64 * clusters.len() as u64;
-    is_alike(rows.into(), clusters.rows() as u64) && u64::from(rows) <= most
+    is_similar_size(rows.into(), clusters.rows() as u64) && u64::from(rows) <= most
 }
 
 /// An executor that splits a range and processes the parts, serially or in parallel.
-pub trait Parts {
+pub trait RangeExecutor {
     /// Runs `work` on parts that cover `0..end` and returns the results in order.
     fn run<T: Send>(&self, end: usize, work: impl Fn(Range<usize>) -> T + Sync) -> Vec<T>;
 }
 
 /// Processes the whole range as one part.
-pub(super) struct Serial;
+pub(super) struct SerialExecutor;
 
-impl Parts for Serial {
+impl RangeExecutor for SerialExecutor {
     fn run<T: Send>(&self, end: usize, work: impl Fn(Range<usize>) -> T + Sync) -> Vec<T> {
         vec![work(0..end)]
     }
@@ -65,7 +65,7 @@ pub fn build(
     rows: u32,
     seed: u64,
     shared: Option<&Clusters>,
-    parts: &impl Parts,
+    parts: &impl RangeExecutor,
     read: impl Fn(u32, &mut [f32]) + Sync,
 ) -> Index {
     if rows == 0 {
@@ -78,7 +78,7 @@ pub fn build(
         assign(space, &tree, part, &read, &mut assigned);
         assigned
     });
-    let division = Division::new(&tree, &assigned.concat());
+    let division = ClusterMembers::new(&tree, &assigned.concat());
     let encoded = parts.run(division.clusters(), |part| {
         division.encode(space, bits, part, &read)
     });
@@ -101,7 +101,7 @@ pub fn space(
     // A mean dominated by long vectors degrades the codes of short ones, but not vice versa.
     const ORDINARY_SHARE: f64 = 0.02;
     let mut row = vec![0.0; dims];
-    let sample = Chance::new(seed).spread(ROWS, rows as usize);
+    let sample = SplitMix64::new(seed).spread(ROWS, rows as usize);
     let lengths = sample.iter().map(|row_idx| {
         read(*row_idx, &mut row);
         length(&row)
@@ -168,7 +168,7 @@ fn clusters(rows: usize) -> usize {
 /// Draws the training sample.
 pub(super) fn sample(rows: usize, dims: usize, seed: u64) -> Vec<u32> {
     let most = SAMPLE_BYTES_MAX / (4 * dims);
-    Chance::new(seed).spread((clusters(rows) * SAMPLE_ROWS).min(most), rows)
+    SplitMix64::new(seed).spread((clusters(rows) * SAMPLE_ROWS).min(most), rows)
 }
 
 /// Trains centroids on a sample, `[n, dims]`, excluding outliers.

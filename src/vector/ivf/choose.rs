@@ -25,13 +25,13 @@ const BLOCKS_SORTED: usize = 32;
 /// Minimum beam width of a graph walk.
 const BEAM_MIN: usize = 8;
 /// Centroids that a scan ranks in the time that a walk takes to expand one node.
-const CENTROIDS_A_NODE: usize = 256;
+const CENTROIDS_PER_NODE: usize = 256;
 /// Maximum error of a centroid's estimated distance, relative to that of its row codes, for skipping the exact distance.
 const ERROR_SHARE: f32 = 0.3;
 
 /// A cluster to probe.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub struct Near {
+pub struct ClusterProbe {
     /// Position of the cluster's index among the searched indexes.
     pub index: u32,
     /// The cluster's number in its index.
@@ -91,7 +91,7 @@ impl Ranking {
             walk: None,
             walk_max: clusters
                 .graph()
-                .map_or(0, |_| clusters.len() / CENTROIDS_A_NODE),
+                .map_or(0, |_| clusters.len() / CENTROIDS_PER_NODE),
         }
     }
 
@@ -131,7 +131,7 @@ impl Ranking {
         clusters: &Clusters,
         index: u32,
         limits: Limits,
-    ) -> Vec<Near> {
+    ) -> Vec<ClusterProbe> {
         let scorer = Scorer::new(query, clusters, index);
         if let Some(graph) = clusters
             .graph()
@@ -146,7 +146,12 @@ impl Ranking {
     }
 
     /// Finds clusters through the graph; `None` if excluded ones fill the beam, or the walk runs out of nodes.
-    fn walk(&mut self, graph: &Graph, scorer: &Scorer<'_>, limits: Limits) -> Option<Vec<Near>> {
+    fn walk(
+        &mut self,
+        graph: &Graph,
+        scorer: &Scorer<'_>,
+        limits: Limits,
+    ) -> Option<Vec<ClusterProbe>> {
         let query = scorer.query;
         let walk = self.walk.get_or_insert_with(|| Walk::new(graph, query));
         let beam = (self.n_taken + limits.most).max(BEAM_MIN);
@@ -171,7 +176,7 @@ impl Ranking {
     }
 
     /// Finds clusters by scanning the centroid codes.
-    fn scan(&mut self, scorer: &Scorer<'_>, limits: Limits) -> Vec<Near> {
+    fn scan(&mut self, scorer: &Scorer<'_>, limits: Limits) -> Vec<ClusterProbe> {
         let Scorer {
             query, clusters, ..
         } = *scorer;
@@ -193,7 +198,7 @@ impl Ranking {
             SortKey::new(estimate.distance - estimate.rounding - lead, cluster as u32)
         };
         let (mut nearest, mut queue) = (
-            Nearest::new(limits, self.n_taken),
+            NearestClusters::new(limits, self.n_taken),
             Vec::with_capacity(2 * BLOCK_ROWS),
         );
         for block in self.blocks(limits) {
@@ -242,7 +247,7 @@ impl Ranking {
 }
 
 /// The nearest clusters so far, and up to half as many others: an occasional selection is cheaper than a heap.
-struct Nearest {
+struct NearestClusters {
     most: usize,
     /// Exclusive upper bound on the distance of a selected cluster.
     threshold: f32,
@@ -254,7 +259,7 @@ struct Nearest {
     n_checked: usize,
 }
 
-impl Nearest {
+impl NearestClusters {
     fn new(limits: Limits, n_taken: usize) -> Self {
         let Limits {
             most,
@@ -343,7 +348,7 @@ impl<'a> Scorer<'a> {
 
     /// Describes a cluster whose distance was estimated from `code`.
     #[inline]
-    fn near(&self, estimate: SortKey, code: &[u8]) -> Near {
+    fn near(&self, estimate: SortKey, code: &[u8]) -> ClusterProbe {
         let cluster = estimate.number();
         let Cluster { radius, spread, .. } = self.clusters.cluster(cluster as usize);
         let centroid = self.clusters.centroid(cluster as usize);
@@ -362,7 +367,7 @@ impl<'a> Scorer<'a> {
         // Take the lower bound: the difference of large terms is mostly rounding error.
         let rounding = ROUNDING * (centroid_distance + norm_squared);
         let distance = centroid_distance - norm_squared - rounding;
-        Near {
+        ClusterProbe {
             index: self.index,
             cluster,
             centroid_distance,

@@ -3,9 +3,9 @@
 //! A code's error is proportional to the row's distance from the centroid. In a cluster of several dense clumps every row is
 //! far from the centroid, so the rows of a clump are indistinguishable. Each clump needs its own centroid.
 
-use super::chance::Chance;
 use super::kmeans::{self, chosen_rows};
 use super::outliers;
+use super::rng::SplitMix64;
 use crate::vector::kernel;
 
 /// Maximum clumps per cluster.
@@ -37,7 +37,7 @@ pub(super) fn find(rows: &[f32], dims: usize) -> Option<(usize, Vec<u32>)> {
         assign(rows, dims, &centroids)
     };
     // Most clusters are a single clump, so test a sample first.
-    let few = Chance::new(0).spread(ROWS_FEW, rows.len() / dims);
+    let few = SplitMix64::new(0).spread(ROWS_FEW, rows.len() / dims);
     let few: Vec<f32> = chosen_rows(rows, dims, &few).flatten().copied().collect();
     let (_, all_few) = assign(&few, dims, &kmeans::mean(&few, dims));
     if divided(&few, CLUMPS_MAX, 2).1 >= ERROR_LEFT * all_few {

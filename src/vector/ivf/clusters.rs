@@ -36,7 +36,7 @@ pub struct Clusters {
     spread_squared: f32,
     /// `[n, dims]`
     centroids: Vec<f32>,
-    pub(super) nested: Nested,
+    pub(super) nested: CentroidCodes,
     graph: Option<Graph>,
 }
 
@@ -50,7 +50,7 @@ struct Extent {
 
 /// The centroids encoded as rows of second-level clusters, one scan block each. Nearby centroids have adjacent numbers.
 #[derive(Debug, Default)]
-pub(super) struct Nested {
+pub(super) struct CentroidCodes {
     /// The mean of each block, `[blocks, dims]`.
     pub(super) means: Vec<f32>,
     /// The largest spread in each block.
@@ -61,7 +61,7 @@ pub(super) struct Nested {
 
 /// A row and its slot in an index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Place {
+pub struct RowSlot {
     /// The slot, numbered across all clusters.
     pub slot: u32,
     /// The row number.
@@ -91,10 +91,10 @@ impl Slots {
     }
 
     /// Looks up a row's slot; `None` if the row has no vector.
-    pub fn place(&self, row: u32) -> Option<Place> {
+    pub fn place(&self, row: u32) -> Option<RowSlot> {
         let slot = self.0.get(row as usize).copied();
         let slot = slot.filter(|slot| *slot != Self::NONE)?;
-        Some(Place { slot, row })
+        Some(RowSlot { slot, row })
     }
 
     /// Memory usage in bytes.
@@ -148,7 +148,7 @@ impl Clusters {
             extents,
             rows: rows as usize,
             origin,
-            nested: Nested::new(space, &centroids, &clusters),
+            nested: CentroidCodes::new(space, &centroids, &clusters),
             graph: None,
             centroids,
         }
@@ -228,7 +228,7 @@ impl Clusters {
     ///
     /// # Panics
     /// If a slot is out of range.
-    pub fn by_cluster(&self, places: &mut [Place], mut each: impl FnMut(usize, &[Place])) {
+    pub fn by_cluster(&self, places: &mut [RowSlot], mut each: impl FnMut(usize, &[RowSlot])) {
         places.sort_unstable_by_key(|place| place.slot);
         let mut rest = &*places;
         while let Some(first) = rest.first() {
@@ -245,9 +245,9 @@ impl Clusters {
     /// Whether scoring every match by its row code is faster than probing clusters for the nearest `most`.
     pub fn is_few(&self, matching: usize, most: usize) -> bool {
         // Measured: a row lookup costs an eighth of a cluster scan.
-        const ROWS_A_CLUSTER: usize = 8;
+        const ROWS_PER_CLUSTER: usize = 8;
         let near = self.clusters_near_matching(most, matching, MISSED);
-        matching <= most || matching < ROWS_A_CLUSTER * near
+        matching <= most || matching < ROWS_PER_CLUSTER * near
     }
 
     /// Like [`Self::clusters_near`], for the nearest `most` of `matching` rows, which are a subset of the unfiltered
@@ -265,9 +265,9 @@ impl Clusters {
     pub fn clusters_near(&self, neighbours: f64, missed: f64) -> usize {
         // Calibration covers 100 neighbours. On clumped data, extrapolation would predict that a clump or two hold any number
         // of rows, so scan at least a multiple of the requested count.
-        const ROWS_A_NEIGHBOUR: f64 = 10.0;
-        let rows_a_cluster = self.rows() as f64 / self.len() as f64;
-        let holding = (ROWS_A_NEIGHBOUR * neighbours / rows_a_cluster) as usize;
+        const ROWS_PER_NEIGHBOUR: f64 = 10.0;
+        let rows_per_cluster = self.rows() as f64 / self.len() as f64;
+        let holding = (ROWS_PER_NEIGHBOUR * neighbours / rows_per_cluster) as usize;
         let clusters = self
             .reach
             .clusters(neighbours, missed * MISSED_BY_CLUSTERS)
@@ -406,7 +406,7 @@ fn longest(origin: &[f32], centroids: &[f32], clusters: &[Cluster]) -> f32 {
     longest.map_or(0.0, |(length, _)| *length)
 }
 
-impl Nested {
+impl CentroidCodes {
     fn new(space: &Space, centroids: &[f32], clusters: &[Cluster]) -> Self {
         let dims = space.padded_dims();
         let mut nested = Self::default();

@@ -9,7 +9,7 @@ use crate::vector::kernel;
 use crate::vector::rabitq::{CodedRow, RowCodeBits, Space, decode, step};
 
 /// The quantized rows of several indexes, grouped by centroid.
-pub(super) struct Coded<'a, S> {
+pub(super) struct QuantizedRows<'a, S> {
     pub(super) dims: usize,
     row_bytes: usize,
     indexes: &'a [S],
@@ -23,7 +23,7 @@ pub(super) struct Coded<'a, S> {
     around: Vec<u32>,
 }
 
-impl<'a, S: Source> Coded<'a, S> {
+impl<'a, S: Source> QuantizedRows<'a, S> {
     pub(super) fn new(
         space: &Space,
         bits: RowCodeBits,

@@ -18,7 +18,7 @@ const PLACED_BYTES_MAX: usize = 32 << 20;
 
 /// The rows of each cluster.
 #[derive(Debug)]
-pub struct Division {
+pub struct ClusterMembers {
     /// Row numbers, grouped by cluster and ascending within each.
     rows: Vec<u32>,
     /// Start of each cluster in `rows`, and the end of the last one, which has the outliers.
@@ -27,7 +27,7 @@ pub struct Division {
     shared: Option<Vec<f32>>,
 }
 
-impl Division {
+impl ClusterMembers {
     /// Sorts rows by cluster; `assigned` holds each row's cluster in `tree`.
     pub fn new(tree: &Tree, assigned: &[u32]) -> Self {
         let clusters = tree.clusters() + 1;

@@ -5,9 +5,9 @@
 //!
 //! Distances are estimated from 8-bit codes around the origin of the space. The graph is built in memory and never stored.
 
-use super::chance::Chance;
 use super::cutoff::{Cutoff, SortKey, partition};
 use super::kmeans::chosen_rows;
+use super::rng::SplitMix64;
 use super::scan::ones;
 use crate::vector::kernel;
 use crate::vector::rabitq::{
@@ -86,7 +86,7 @@ impl Graph {
             dims,
         };
         // In random order, early nodes get the long edges that lead across the space.
-        for node in Chance::new(0).shuffled(nodes.len()) {
+        for node in SplitMix64::new(0).shuffled(nodes.len()) {
             builder.insert(node);
         }
         let landmarks = builder.landmarks();
@@ -328,7 +328,7 @@ impl Builder<'_> {
     /// Chooses landmarks so that every node is among the nearest of one.
     fn landmarks(&self) -> Vec<u32> {
         let mut is_covered = vec![false; self.graph.edges.len()];
-        let mut landmarks = Chance::new(1).shuffled(is_covered.len());
+        let mut landmarks = SplitMix64::new(1).shuffled(is_covered.len());
         landmarks.retain(|node| {
             let is_needed = !is_covered[*node as usize];
             if is_needed {

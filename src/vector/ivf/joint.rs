@@ -6,15 +6,15 @@
 use std::sync::Arc;
 
 use super::assignment::Assignment;
-use super::build::Serial;
-use super::chance::Chance;
+use super::build::SerialExecutor;
 use super::clusters::{Clusters, Slots};
-use super::coded::Coded;
+use super::coded::QuantizedRows;
 use super::index::Index;
 use super::reach::{Reach, Taper};
 use super::recluster::{assigned, recluster};
-use super::scan::{ClusterBytes, Matching};
-use super::search::{Candidate, Search, Searched, deviations};
+use super::rng::SplitMix64;
+use super::scan::{ClusterBytes, ScanFilter};
+use super::search::{Candidate, Search, SearchTarget, deviations};
 use crate::vector::rabitq::{CodeQuery, RowCodeBits, Space, decode};
 
 /// Number of pilot queries that calibrate probe counts. With a quarter as many, results vary by a factor of two.
@@ -37,7 +37,7 @@ pub trait Source {
 
 /// The rows of several indexes, reclustered. Global row numbers run consecutively across the indexes.
 #[derive(Debug)]
-pub struct Joint {
+pub struct JointIndex {
     space: Space,
     clusters: Arc<Clusters>,
     scan: Vec<u8>,
@@ -51,7 +51,7 @@ pub struct Joint {
     taper: Taper,
 }
 
-impl Joint {
+impl JointIndex {
     /// Joins indexes of parallel spaces in `space`, one of theirs, at `bits` per component. `None` if the row count overflows
     /// `u32`.
     ///
@@ -67,7 +67,7 @@ impl Joint {
         for index in indexes {
             starts.push(starts.last()?.checked_add(index.rows())?);
         }
-        let rows = Coded::new(space, bits, indexes, &starts);
+        let rows = QuantizedRows::new(space, bits, indexes, &starts);
         let index = match known {
             Some(known) => assigned(&rows, bits, space.origin(), known),
             None => recluster(&rows, bits),
@@ -127,7 +127,7 @@ impl Joint {
     pub fn search(&self, vector: &[f32], wanted: usize, matching: usize, missed: f64) -> Search {
         let vector = Clusters::query([&*self.clusters].into_iter(), vector);
         let query = CodeQuery::new(&self.space, &vector).for_requantized();
-        let searched = Searched {
+        let searched = SearchTarget {
             clusters: Arc::clone(&self.clusters),
             query: Arc::new(query.with_deviations(deviations(missed))),
             matching,
@@ -142,13 +142,13 @@ impl Joint {
     }
 
     /// Runs a search over the `matching` rows; also returns the bytes scanned.
-    pub fn scan(&self, mut search: Search, matching: Matching<'_>) -> (Vec<Candidate>, usize) {
-        if let Matching::Slots(filter) = matching {
+    pub fn scan(&self, mut search: Search, matching: ScanFilter<'_>) -> (Vec<Candidate>, usize) {
+        if let ScanFilter::Slots(filter) = matching {
             search.skip_empty_clusters(filter);
         }
         let mut n_bytes = 0;
         while let Some(near) = search.clusters_in_memory() {
-            n_bytes += search.look_through(&near, |cluster| self.bytes(cluster), matching);
+            n_bytes += search.scan_clusters(&near, |cluster| self.bytes(cluster), matching);
         }
         (search.finish(), n_bytes)
     }
@@ -217,7 +217,7 @@ impl Joint {
     }
 }
 
-impl Source for Joint {
+impl Source for JointIndex {
     fn space(&self) -> &Space {
         &self.space
     }
@@ -240,7 +240,7 @@ fn little_endian(rows: &[u32]) -> Vec<u8> {
 }
 
 /// Calibrates the probe counts of `joint` with pilots drawn from `queries`.
-fn reach(joint: &Joint, queries: &Joint) -> Reach {
+fn reach(joint: &JointIndex, queries: &JointIndex) -> Reach {
     const CLUSTERS: usize = 1_024;
     let clusters = joint.clusters();
     let query = |slot: u32| {
@@ -250,13 +250,13 @@ fn reach(joint: &Joint, queries: &Joint) -> Reach {
         let row = queries.rows.as_chunks().0[slot as usize];
         (u32::from_le_bytes(row), CodeQuery::placed_at(placed))
     };
-    let pilots = Chance::new(0).spread(PILOTS, queries.clusters().rows());
+    let pilots = SplitMix64::new(0).spread(PILOTS, queries.clusters().rows());
     Reach::by_pilots(
         clusters,
         |cluster| joint.bytes(cluster),
         CLUSTERS,
         &pilots,
-        &Serial,
+        &SerialExecutor,
         query,
     )
 }

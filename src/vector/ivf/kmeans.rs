@@ -1,7 +1,7 @@
 //! K-means (Lloyd's algorithm), with reseeding of nearly empty clusters.
 
-use super::chance::Chance;
 use super::nearest::{Points, smallest};
+use super::rng::SplitMix64;
 use crate::vector::kernel::norm_squared;
 
 /// A cluster this many times smaller than average is reseeded.
@@ -17,15 +17,15 @@ pub(super) struct Lloyd<'a> {
     pub(super) centroids: Vec<f32>,
     /// The cluster of each row.
     pub(super) nearest: Vec<u32>,
-    chance: Chance,
+    rng: SplitMix64,
 }
 
 impl<'a> Lloyd<'a> {
     /// Seeds the centroids with up to `count` of the rows.
     pub(super) fn start(rows: &'a [f32], dims: usize, count: usize, seed: u64) -> Self {
         let n_rows = rows.len() / dims;
-        let mut chance = Chance::new(seed);
-        let chosen = chance.spread(count, n_rows);
+        let mut rng = SplitMix64::new(seed);
+        let chosen = rng.spread(count, n_rows);
         let mut centroids = Vec::with_capacity(chosen.len() * dims);
         chosen_rows(rows, dims, &chosen).for_each(|row| centroids.extend_from_slice(row));
         Self {
@@ -33,7 +33,7 @@ impl<'a> Lloyd<'a> {
             dims,
             centroids,
             nearest: vec![0; n_rows],
-            chance,
+            rng,
         }
     }
 
@@ -84,7 +84,7 @@ impl<'a> Lloyd<'a> {
             let by_error = |a: &usize, b: &usize| groups[*a].error.total_cmp(&groups[*b].error);
             let widest = (0..groups.len()).max_by(by_error).unwrap_or(tiny);
             // Pick any member, searching from a random offset.
-            let start = self.chance.below(n_rows);
+            let start = self.rng.below(n_rows);
             let is_member = |row_idx: &usize| self.nearest[*row_idx] as usize == widest;
             let member = (start..n_rows).chain(0..start).find(is_member);
             let Some(member) = member.filter(|_| groups[widest].rows > 2 * least.max(1)) else {

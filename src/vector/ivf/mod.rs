@@ -8,7 +8,6 @@
 
 mod assignment;
 pub mod build;
-mod chance;
 mod choose;
 mod clumps;
 mod clusters;
@@ -25,6 +24,7 @@ mod outliers;
 mod partial;
 mod reach;
 mod recluster;
+mod rng;
 mod scan;
 mod search;
 mod shortlist;
@@ -35,13 +35,13 @@ mod tests;
 mod tree;
 
 pub use assignment::Assignment;
-pub use choose::Near;
-pub use clusters::{Clusters, Place, Slots};
-pub use division::Division;
+pub use choose::ClusterProbe;
+pub use clusters::{Clusters, RowSlot, Slots};
+pub use division::ClusterMembers;
 pub use index::{Cluster, Index};
-pub use joint::{Joint, Source};
+pub use joint::{JointIndex, Source};
 pub use reach::Reach;
-pub use scan::{ClusterBytes, Matching};
-pub use search::{Candidate, MISSED, Search, Searched, deviations};
+pub use scan::{ClusterBytes, ScanFilter};
+pub use search::{Candidate, MISSED, Search, SearchTarget, deviations};
 pub use slot_filter::SlotFilter;
 pub use tree::Tree;

@@ -1,9 +1,9 @@
 //! A partial index over the rows that match a filter. In the full index, each match costs a cache miss.
 
-use super::clusters::Place;
-use super::coded::{Coded, coded_around};
+use super::clusters::RowSlot;
+use super::coded::{QuantizedRows, coded_around};
 use super::index::{Cluster, Index};
-use super::joint::Joint;
+use super::joint::JointIndex;
 use super::outliers;
 use super::reach::Reach;
 use super::recluster::{ROWS_MANY, recluster};
@@ -12,12 +12,12 @@ use crate::vector::rabitq::encode_coded;
 /// Rows per cluster. Neighbours have adjacent slots, so a run of consecutive matches forms a cluster.
 const CLUSTER_ROWS: usize = 128;
 
-impl Joint {
+impl JointIndex {
     /// Builds an index of the given rows, which keep their numbers. It has no row-to-slot map.
     ///
     /// A small index takes a microsecond per row to build and is scanned in full. A large one is reclustered, at ten times the
     /// cost.
-    pub fn partial(&self, places: &mut [Place]) -> Self {
+    pub fn partial(&self, places: &mut [RowSlot]) -> Self {
         let (dims, bits) = (self.space().padded_dims(), self.clusters().bits());
         let mut index = Index::default();
         let (mut placed, mut coded) = (Vec::new(), Vec::new());
@@ -44,7 +44,10 @@ impl Joint {
         if places.len() < ROWS_MANY {
             return partial;
         }
-        let index = recluster(&Coded::new(self.space(), bits, &[partial], &[0]), bits);
+        let index = recluster(
+            &QuantizedRows::new(self.space(), bits, &[partial], &[0]),
+            bits,
+        );
         Self::of(self.space(), bits, index, self.starts().to_vec()).measured(Some(self))
     }
 }

@@ -5,13 +5,13 @@
 
 use std::sync::Arc;
 
-use super::build::Parts;
-use super::chance::Chance;
+use super::build::RangeExecutor;
 use super::choose::{Limits, Ranking};
 use super::clusters::{Clusters, Slots};
 use super::index::Index;
-use super::scan::{ClusterBytes, Matching};
-use super::search::{Candidate, MISSED, Search, Searched};
+use super::rng::SplitMix64;
+use super::scan::{ClusterBytes, ScanFilter};
+use super::search::{Candidate, MISSED, Search, SearchTarget};
 use super::stop::StopRule;
 use crate::vector::rabitq::{CodeQuery, RowCodeBits, Space};
 
@@ -22,7 +22,7 @@ const NEIGHBOURS: [usize; 2] = [10, 100];
 /// Number of calibrated miss rates: 1/2, 1/4 and so on.
 const HALVINGS: usize = 8;
 /// Position of the default miss rate, 1/64.
-const TOLD: usize = 5;
+const DEFAULT_HALVING: usize = 5;
 
 /// For each of [`NEIGHBOURS`]: the rank and the margin of the cluster that each neighbour was found in.
 type Sightings = [Vec<(u32, f32)>; 2];
@@ -78,13 +78,13 @@ impl Reach {
         bits: RowCodeBits,
         index: &Index,
         seed: u64,
-        parts: &impl Parts,
+        parts: &impl RangeExecutor,
         read: impl Fn(u32, &mut [f32]) + Sync,
     ) -> Self {
         let (centroids, clusters) = (index.centroids.clone(), index.clusters.clone());
         let clusters = Clusters::new(space, bits, centroids, clusters, Self::default());
         let clusters = Arc::new(clusters);
-        let pilots = Chance::new(seed).spread(PILOTS, index.rows.len());
+        let pilots = SplitMix64::new(seed).spread(PILOTS, index.rows.len());
         let query = |pilot| {
             let mut vector = vec![0.0; space.dims()];
             read(pilot, &mut vector);
@@ -124,7 +124,7 @@ impl Reach {
         bytes: impl Fn(usize) -> ClusterBytes<'a> + Sync,
         few: usize,
         pilots: &[u32],
-        parts: &impl Parts,
+        parts: &impl RangeExecutor,
         query: impl Fn(u32) -> (u32, CodeQuery) + Sync,
     ) -> Self {
         let mut most = few.min(clusters.len());
@@ -164,7 +164,7 @@ impl Reach {
         for (pilot, query) in pilots {
             let query = Arc::new(query);
             let near = Ranking::new(clusters).next(&query, clusters, 0, Limits::most(most));
-            let searched = Searched {
+            let searched = SearchTarget {
                 clusters: Arc::clone(clusters),
                 query,
                 matching: clusters.rows(),
@@ -174,7 +174,7 @@ impl Reach {
             for (near, rank) in near.iter().zip(1..) {
                 looked_at[near.cluster as usize] = (rank, near.distance);
             }
-            search.look_through(&near, &bytes, Matching::All);
+            search.scan_clusters(&near, &bytes, ScanFilter::All);
             let found = search.finish().into_iter();
             let found: Vec<Candidate> = found.filter(|found| found.row != pilot).collect();
             for (place, neighbours) in NEIGHBOURS.into_iter().enumerate() {
@@ -221,7 +221,7 @@ impl Reach {
     fn is_within(&self, most: usize) -> bool {
         self.clusters
             .iter()
-            .all(|clusters| 2 * clusters[TOLD] as usize <= most)
+            .all(|clusters| 2 * clusters[DEFAULT_HALVING] as usize <= most)
     }
 
     /// The number of clusters to probe for `neighbours` rows at a miss rate of `missed`.
@@ -232,8 +232,8 @@ impl Reach {
     fn rank(&self, neighbours: f64, missed: f64) -> f64 {
         let logarithms = self
             .clusters
-            .map(|clusters| between_shares(clusters.map(|n| f64::from(n).ln()), missed));
-        between_neighbours(logarithms, neighbours).exp()
+            .map(|clusters| interpolate_miss_rate(clusters.map(|n| f64::from(n).ln()), missed));
+        interpolate_neighbours(logarithms, neighbours).exp()
     }
 
     /// The stop rule for `neighbours` rows at a miss rate of `missed`. `None` if uncalibrated, as for more than 100 neighbours,
@@ -250,11 +250,13 @@ impl Reach {
             .as_ref()
             .filter(|_| neighbours <= NEIGHBOURS[1] as f64)?
             .each_ref();
-        let margins = measured
-            .map(|margins| between_shares(margins.by_taper[taper as usize].map(f64::from), missed));
-        let unit = between_neighbours(measured.map(|margins| f64::from(margins.unit)), neighbours);
+        let margins = measured.map(|margins| {
+            interpolate_miss_rate(margins.by_taper[taper as usize].map(f64::from), missed)
+        });
+        let unit =
+            interpolate_neighbours(measured.map(|margins| f64::from(margins.unit)), neighbours);
         let rule = StopRule {
-            margin: between_neighbours(margins, neighbours) as f32,
+            margin: interpolate_neighbours(margins, neighbours) as f32,
             rank: self.rank(neighbours, missed) as f32,
             taper: taper.weight() * unit.max(0.0) as f32,
             spread_squared,
@@ -283,14 +285,14 @@ fn largest(values: &mut [f32], skipped: usize) -> f32 {
 }
 
 /// Interpolates between the values for the calibrated miss rates.
-fn between_shares(values: [f64; HALVINGS], missed: f64) -> f64 {
+fn interpolate_miss_rate(values: [f64; HALVINGS], missed: f64) -> f64 {
     let halvings = -missed.log2() - 1.0;
     let at = (halvings.max(0.0) as usize).min(HALVINGS - 2);
     values[at] + (halvings - at as f64) * (values[at + 1] - values[at])
 }
 
 /// Interpolates between the values for [`NEIGHBOURS`].
-fn between_neighbours([few, many]: [f64; 2], neighbours: f64) -> f64 {
+fn interpolate_neighbours([few, many]: [f64; 2], neighbours: f64) -> f64 {
     let [low, high] = NEIGHBOURS.map(|neighbours| (neighbours as f64).ln());
     few + (neighbours.ln() - low) / (high - low) * (many - few)
 }

@@ -5,7 +5,7 @@
 
 use super::assignment::Assignment;
 use super::build;
-use super::coded::Coded;
+use super::coded::QuantizedRows;
 use super::division::CLUSTER_ROWS_MAX;
 use super::index::{Cluster, Index};
 use super::joint::Source;
@@ -38,7 +38,7 @@ const ROWS_AT_ONCE: usize = 4_096;
 
 /// A clustering in progress.
 struct Clustering<'a, S> {
-    rows: &'a Coded<'a, S>,
+    rows: &'a QuantizedRows<'a, S>,
     /// `[n, dims]`
     centroids: Vec<f32>,
     /// The rows of each cluster, and their vector sums, `[n, dims]`.
@@ -49,7 +49,7 @@ struct Clustering<'a, S> {
 /// Reclusters all rows, storing nearby clusters next to each other.
 ///
 /// Working memory: 8 bytes per row, a sample of the rows and a few copies of the centroids.
-pub(super) fn recluster(rows: &Coded<'_, impl Source>, bits: RowCodeBits) -> Index {
+pub(super) fn recluster(rows: &QuantizedRows<'_, impl Source>, bits: RowCodeBits) -> Index {
     if rows.len() == 0 {
         return Index::default();
     }
@@ -100,7 +100,7 @@ pub(super) fn cluster_rows(rows: usize) -> usize {
 
 /// Builds an index from an existing assignment; unassigned rows go to the nearest cluster.
 pub(super) fn assigned(
-    rows: &Coded<'_, impl Source>,
+    rows: &QuantizedRows<'_, impl Source>,
     bits: RowCodeBits,
     origin: &[f32],
     known: &Assignment,
@@ -135,7 +135,7 @@ pub(super) fn assigned(
 
 /// Trains centroids, `[n, dims]`, branch by branch: one per `cluster_rows` of the `chosen` rows.
 fn centroids(
-    rows: &Coded<'_, impl Source>,
+    rows: &QuantizedRows<'_, impl Source>,
     chosen: &[u32],
     branches: &Tree,
     cluster_rows: usize,
@@ -164,7 +164,7 @@ fn centroids(
 
 /// Assigns the `chosen` rows to the clusters of a tree, calling `each` with the cluster, the row and its vector.
 fn assign(
-    rows: &Coded<'_, impl Source>,
+    rows: &QuantizedRows<'_, impl Source>,
     chosen: &[u32],
     tree: &Tree,
     mut each: impl FnMut(usize, u32, &[f32]),

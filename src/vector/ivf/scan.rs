@@ -6,7 +6,7 @@
 use std::fmt;
 use std::ops::Range;
 
-use super::choose::Near;
+use super::choose::ClusterProbe;
 use super::shortlist::Shortlist;
 use super::slot_filter::SlotFilter;
 use crate::vector::kernel::prefetch;
@@ -42,7 +42,7 @@ impl ClusterBytes<'_> {
 
 /// The row filter of a scan.
 #[derive(Clone, Copy)]
-pub enum Matching<'a> {
+pub enum ScanFilter<'a> {
     /// Every row.
     All,
     /// Rows whose number satisfies a predicate.
@@ -51,7 +51,7 @@ pub enum Matching<'a> {
     Slots(&'a SlotFilter),
 }
 
-impl<'a> Matching<'a> {
+impl<'a> ScanFilter<'a> {
     /// Returns the filter if it matches so few of `slots` that their scan codes can be skipped.
     #[inline]
     pub(super) fn sparse_in(self, slots: &Range<usize>) -> Option<&'a SlotFilter> {
@@ -67,9 +67,9 @@ impl<'a> Matching<'a> {
     }
 }
 
-impl fmt::Debug for Matching<'_> {
+impl fmt::Debug for ScanFilter<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Matching").finish_non_exhaustive()
+        f.debug_struct("ScanFilter").finish_non_exhaustive()
     }
 }
 
@@ -146,10 +146,10 @@ impl<'a> Scan<'a> {
     #[inline]
     pub(super) fn cluster(
         &mut self,
-        near: &Near,
+        near: &ClusterProbe,
         slots: Range<usize>,
         bytes: &ClusterBytes<'a>,
-        matching: Matching<'_>,
+        matching: ScanFilter<'_>,
     ) -> usize {
         if let Some(filter) = matching.sparse_in(&slots) {
             return self.pick(near, slots, bytes, filter) * self.row_bytes;
@@ -164,9 +164,11 @@ impl<'a> Scan<'a> {
                 .query
                 .survivors(block, near.centroid_distance, self.threshold());
             let matches = match matching {
-                Matching::All => survivors,
-                Matching::Slots(filter) => survivors & filter.word(slots.start + first, slots.end),
-                Matching::Rows(test) => ones(survivors).fold(0, |matches, bit| {
+                ScanFilter::All => survivors,
+                ScanFilter::Slots(filter) => {
+                    survivors & filter.word(slots.start + first, slots.end)
+                }
+                ScanFilter::Rows(test) => ones(survivors).fold(0, |matches, bit| {
                     let row = bytes.rows.as_chunks().0.get(first + bit);
                     matches
                         | u64::from(row.is_some_and(|row| test(u32::from_le_bytes(*row)))) << bit
@@ -190,7 +192,7 @@ impl<'a> Scan<'a> {
     /// Refines the matches of a cluster without a scan; returns the number of rows refined.
     fn pick(
         &mut self,
-        near: &Near,
+        near: &ClusterProbe,
         slots: Range<usize>,
         bytes: &ClusterBytes<'a>,
         filter: &SlotFilter,
@@ -219,7 +221,13 @@ impl<'a> Scan<'a> {
     }
 
     #[inline(always)]
-    fn enqueue(&mut self, near: &Near, bytes: &ClusterBytes<'a>, slot: usize, stands_for: u32) {
+    fn enqueue(
+        &mut self,
+        near: &ClusterProbe,
+        bytes: &ClusterBytes<'a>,
+        slot: usize,
+        stands_for: u32,
+    ) {
         let code = bytes
             .codes
             .get(slot * self.row_bytes..(slot + 1) * self.row_bytes);

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use super::choose::{Limits, Near, Ranking};
-use super::clusters::{Clusters, Place};
+use super::choose::{ClusterProbe, Limits, Ranking};
+use super::clusters::{Clusters, RowSlot};
 use super::reach::{Taper, fewest_in_memory, most_in_memory};
-use super::scan::{ClusterBytes, Matching, Results, Scan};
-use super::shortlist::Listed;
+use super::scan::{ClusterBytes, Results, Scan, ScanFilter};
+use super::shortlist::ShortlistEntry;
 use super::slot_filter::SlotFilter;
 use super::stop::StopRule;
 use crate::vector::kernel;
@@ -25,7 +25,7 @@ pub fn deviations(missed: f64) -> f32 {
 
 /// An index to search, with its query parameters.
 #[derive(Debug, Clone)]
-pub struct Searched {
+pub struct SearchTarget {
     /// The cluster metadata.
     pub clusters: Arc<Clusters>,
     /// The query in the index's space, built from [`Clusters::query`] with the [`deviations`] for `missed`.
@@ -52,7 +52,7 @@ pub struct Candidate {
 ///
 /// ```text
 /// while let Some(near) = search.clusters() {
-///     fetch what `near` names, then for each, in order: search.look(..)
+///     fetch what `near` names, then for each, in order: search.scan_cluster(..)
 /// }
 /// search.finish()
 /// ```
@@ -74,14 +74,14 @@ pub struct Search {
 const AHEAD_CLUSTERS: usize = 3;
 
 /// Clusters that share one evaluation of the stop rule.
-const CLUSTERS_A_LIMIT: usize = 4;
+const CLUSTERS_PER_LIMIT: usize = 4;
 
 /// Centroid blocks scanned in the first round; they almost always contain the nearest clusters.
 const BLOCKS_FIRST: usize = 12;
 
 #[derive(Debug)]
 struct Progress {
-    searched: Searched,
+    searched: SearchTarget,
     ranking: Ranking,
     /// Whether the index needs no more probes, for example because every match was scored directly.
     is_done: bool,
@@ -89,7 +89,7 @@ struct Progress {
 
 /// The number of clusters to probe in one index.
 #[derive(Debug, Clone, Copy, Default)]
-struct Wanted {
+struct ProbeCounts {
     /// Assuming the index holds nearest rows in proportion to its share of the matches.
     for_its_part: usize,
     /// Assuming it holds all the nearest rows.
@@ -99,7 +99,7 @@ struct Wanted {
 impl Search {
     /// Starts a search for the `wanted` nearest rows across `indexes`. Distances are comparable between spaces, so results from
     /// one index prune the others.
-    pub fn new(indexes: Vec<Searched>, wanted: usize) -> Self {
+    pub fn new(indexes: Vec<SearchTarget>, wanted: usize) -> Self {
         let matching = indexes.iter().map(|index| index.matching).sum();
         let progress = indexes.into_iter().map(|searched| Progress {
             ranking: Ranking::new(&searched.clusters),
@@ -117,7 +117,7 @@ impl Search {
     }
 
     /// Starts a search of one index in memory, which stops early where it can.
-    pub(super) fn in_memory(index: Searched, wanted: usize, taper: Taper) -> Self {
+    pub(super) fn in_memory(index: SearchTarget, wanted: usize, taper: Taper) -> Self {
         Self {
             stop: index.clusters.stop_rule(
                 wanted.min(index.matching),
@@ -134,31 +134,37 @@ impl Search {
     /// Each index gets a quota of clusters for its share of the nearest rows. The globally nearest clusters, as many as all
     /// quotas together, are added in case the neighbours are concentrated in one index. The global ranking alone would starve
     /// an index with wide clusters, whose centroids are never near.
-    pub fn clusters(&mut self) -> Option<Vec<Near>> {
+    pub fn clusters(&mut self) -> Option<Vec<ClusterProbe>> {
         let open = (0..self.indexes.len()).filter(|index| !self.indexes[*index].is_done);
-        let open: Vec<(usize, Wanted)> = open.map(|index| (index, self.wanted(index))).collect();
+        let open: Vec<(usize, ProbeCounts)> =
+            open.map(|index| (index, self.wanted(index))).collect();
         let mut owed = vec![0; self.indexes.len()];
         for (index, wanted) in &open {
-            let n_named = self.indexes[*index].ranking.n_taken();
-            owed[*index] = wanted.for_its_part.saturating_sub(n_named);
+            let n_selected = self.indexes[*index].ranking.n_taken();
+            owed[*index] = wanted.for_its_part.saturating_sub(n_selected);
         }
         let all_owed: usize = owed.iter().sum();
         if all_owed == 0 {
             return None;
         }
         // Grow by at least half to keep the number of rounds low.
-        let all_named: usize = open
+        let all_selected: usize = open
             .iter()
             .map(|(index, _)| self.indexes[*index].ranking.n_taken())
             .sum();
-        let most = all_owed.max(all_named / 2);
+        let most = all_owed.max(all_selected / 2);
         let mut near = Vec::new();
         for (index, wanted) in open {
             let Progress {
                 searched, ranking, ..
             } = &mut self.indexes[index];
-            let n_named = ranking.n_taken();
-            let most = most.min(wanted.for_all.saturating_sub(n_named).max(n_named / 2));
+            let n_selected = ranking.n_taken();
+            let most = most.min(
+                wanted
+                    .for_all
+                    .saturating_sub(n_selected)
+                    .max(n_selected / 2),
+            );
             near.extend(ranking.next(
                 &searched.query,
                 &searched.clusters,
@@ -175,7 +181,7 @@ impl Search {
             *owed -= usize::from(is_owed);
             is_owed || place <= most
         });
-        self.note_named(&near);
+        self.mark_selected(&near);
         (!near.is_empty()).then_some(near)
     }
 
@@ -183,7 +189,7 @@ impl Search {
     /// store serves many requests as fast as one.
     ///
     /// Queries differ in how many probes they need. The results of a small first round bound the distance of the rest.
-    pub fn clusters_in_memory(&mut self) -> Option<Vec<Near>> {
+    pub fn clusters_in_memory(&mut self) -> Option<Vec<ClusterProbe>> {
         if self.indexes[0].is_done {
             return None;
         }
@@ -197,21 +203,21 @@ impl Search {
             is_done,
         } = &mut self.indexes[0];
         let (clusters, shortlist) = (&searched.clusters, &self.results.shortlist);
-        let n_named = ranking.n_taken();
-        self.n_probed = n_named;
-        let limits = if n_named == 0 {
+        let n_selected = ranking.n_taken();
+        self.n_probed = n_selected;
+        let limits = if n_selected == 0 {
             Limits {
                 blocks: BLOCKS_FIRST,
                 ..Limits::most(fewest_in_memory(wanted))
             }
         } else {
             let most = most_in_memory(if self.skips_empty {
-                wanted.max(n_named)
+                wanted.max(n_selected)
             } else {
                 wanted
             });
-            let left = most.min(clusters.len()).saturating_sub(n_named);
-            let distance = stop.limit(n_named + 1, shortlist.threshold());
+            let left = most.min(clusters.len()).saturating_sub(n_selected);
+            let distance = stop.limit(n_selected + 1, shortlist.threshold());
             Limits {
                 distance,
                 stop: Some((stop, shortlist.threshold())),
@@ -224,8 +230,8 @@ impl Search {
             return None;
         }
         let near = ranking.next(&searched.query, clusters, 0, limits);
-        *is_done = n_named > 0 && near.len() < limits.most;
-        self.note_named(&near);
+        *is_done = n_selected > 0 && near.len() < limits.most;
+        self.mark_selected(&near);
         (!near.is_empty()).then_some(near)
     }
 
@@ -247,17 +253,17 @@ impl Search {
         }
     }
 
-    fn note_named(&mut self, near: &[Near]) {
+    fn mark_selected(&mut self, near: &[ClusterProbe]) {
         for near in near {
             self.indexes[near.index as usize].ranking.take(near.cluster);
         }
     }
 
     /// Estimates the number of clusters to probe in an index from the results so far.
-    fn wanted(&self, index: usize) -> Wanted {
+    fn wanted(&self, index: usize) -> ProbeCounts {
         let Progress {
             searched:
-                Searched {
+                SearchTarget {
                     clusters,
                     matching,
                     missed,
@@ -266,14 +272,14 @@ impl Search {
             ranking,
             ..
         } = &self.indexes[index];
-        let n_named = ranking.n_taken();
+        let n_selected = ranking.n_taken();
         if *matching == 0 {
-            return Wanted::default();
+            return ProbeCounts::default();
         }
         // At 1% selectivity, the k nearest matches are among the 100 k nearest rows. After the first round, the rejected rows
         // give a better estimate.
         let most = self.results.shortlist.wanted();
-        let neighbours = if n_named == 0 {
+        let neighbours = if n_selected == 0 {
             most as f64 * clusters.rows() as f64 / *matching as f64
         } else {
             (most + self.results.nearer_rejected()) as f64
@@ -282,12 +288,12 @@ impl Search {
             let wanted = clusters.clusters_near(neighbours, *missed);
             match self.results.shortlist.is_full() {
                 true => wanted,
-                false => wanted.max(2 * n_named).min(clusters.len()),
+                false => wanted.max(2 * n_selected).min(clusters.len()),
             }
         };
         let part = *matching as f64 / self.matching as f64;
         let for_all = holding(neighbours);
-        Wanted {
+        ProbeCounts {
             for_its_part: if part < 1.0 {
                 holding(neighbours * part)
             } else {
@@ -298,47 +304,47 @@ impl Search {
     }
 
     /// Whether a cluster may hold a row nearer than the current results; if not, it can be skipped.
-    pub fn may_improve(&self, near: &Near) -> bool {
+    pub fn may_improve(&self, near: &ClusterProbe) -> bool {
         near.bound < self.results.shortlist.threshold()
     }
 
     /// Scans one cluster for the `matching` rows, or for all rows if `None`.
     ///
     /// Rows whose bytes are missing are skipped; the reader has already verified the data.
-    pub fn look(
+    pub fn scan_cluster(
         &mut self,
-        near: &Near,
+        near: &ClusterProbe,
         bytes: &ClusterBytes,
         matching: Option<&dyn Fn(u32) -> bool>,
     ) {
-        self.look_through(
+        self.scan_clusters(
             std::slice::from_ref(near),
             |_| *bytes,
-            matching.map_or(Matching::All, Matching::Rows),
+            matching.map_or(ScanFilter::All, ScanFilter::Rows),
         );
     }
 
-    /// Like [`Self::look`] for several clusters of one index, skipping those that cannot improve the results. Returns the bytes
+    /// Like [`Self::scan_cluster`] for several clusters of one index, skipping those that cannot improve the results. Returns the bytes
     /// scanned.
-    pub fn look_through<'a>(
+    pub fn scan_clusters<'a>(
         &mut self,
-        near: &[Near],
+        near: &[ClusterProbe],
         bytes: impl Fn(usize) -> ClusterBytes<'a>,
-        matching: Matching<'_>,
+        matching: ScanFilter<'_>,
     ) -> usize {
         let Some(index) = near.first().map(|near| near.index) else {
             return 0;
         };
-        let Searched {
+        let SearchTarget {
             clusters, query, ..
         } = &self.indexes[index as usize].searched;
         let mut scan = Scan::new(query, index, clusters.row_bytes(), &mut self.results);
-        let prefetch = |near: &Near| {
+        let prefetch = |near: &ClusterProbe| {
             let cluster = near.cluster as usize;
             if matching.sparse_in(&clusters.slots(cluster)).is_none() {
                 ClusterBytes::prefetch(bytes(cluster).scan);
             }
-            if let Matching::Rows(_) = matching {
+            if let ScanFilter::Rows(_) = matching {
                 kernel::prefetch(bytes(cluster).rows);
             }
         };
@@ -348,10 +354,10 @@ impl Search {
         let (mut n_bytes, mut limit) = (0, f32::INFINITY);
         for (at, near) in near.iter().enumerate() {
             let threshold = scan.threshold();
-            if let Some(stop) = stop.filter(|_| at.is_multiple_of(CLUSTERS_A_LIMIT)) {
+            if let Some(stop) = stop.filter(|_| at.is_multiple_of(CLUSTERS_PER_LIMIT)) {
                 limit = stop.limit(self.n_probed + at + 1, threshold);
             }
-            let is_worth = |near: &&Near| near.bound < threshold && near.distance <= limit;
+            let is_worth = |near: &&ClusterProbe| near.bound < threshold && near.distance <= limit;
             if let Some(ahead) = ahead.next().filter(is_worth) {
                 prefetch(ahead);
             }
@@ -366,9 +372,9 @@ impl Search {
 
     /// Scores the given rows of one cluster by their row codes alone; `codes` covers the whole cluster. The caller must score
     /// every match of the index this way, as none of its clusters is selected afterwards.
-    pub fn look_at(&mut self, index: u32, cluster: usize, places: &[Place], codes: &[u8]) {
+    pub fn score_rows(&mut self, index: u32, cluster: usize, places: &[RowSlot], codes: &[u8]) {
         let Progress {
-            searched: Searched {
+            searched: SearchTarget {
                 clusters, query, ..
             },
             is_done,
@@ -393,7 +399,7 @@ impl Search {
     /// Returns the candidates for exact reranking: every scanned row whose estimate may be among the nearest. There are at
     /// least `wanted`, if that many exist.
     pub fn finish(self) -> Vec<Candidate> {
-        let candidate = |listed: Listed| Candidate {
+        let candidate = |listed: ShortlistEntry| Candidate {
             distance: listed.distance,
             index: listed.row.0,
             row: listed.row.1,

@@ -11,14 +11,14 @@ use crate::vector::rabitq::Estimate;
 #[derive(Debug)]
 pub(super) struct Shortlist {
     nearest: Cutoff,
-    rows: Vec<Listed>,
+    rows: Vec<ShortlistEntry>,
     /// Maximum number of rows to keep.
     most: usize,
 }
 
 /// A row that may be among the nearest.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Listed {
+pub(super) struct ShortlistEntry {
     /// The estimated distance.
     pub(super) distance: f32,
     /// Lower bound on the true distance.
@@ -65,7 +65,7 @@ impl Shortlist {
         let least = estimate.least(deviations);
         // The smallest of many estimates are biased low, especially for rows with coarse codes.
         self.nearest.push(distance + 0.5 * margin + rounding);
-        self.rows.push(Listed {
+        self.rows.push(ShortlistEntry {
             distance,
             least,
             row,
@@ -80,20 +80,20 @@ impl Shortlist {
         self.rows.retain(|listed| listed.least <= threshold);
         if self.rows.len() > self.most {
             self.rows
-                .select_nth_unstable_by_key(self.most, Listed::order);
+                .select_nth_unstable_by_key(self.most, ShortlistEntry::order);
             self.rows.truncate(self.most);
         }
     }
 
     /// The kept rows, nearest first.
-    pub(super) fn into_sorted(mut self) -> Vec<Listed> {
+    pub(super) fn into_sorted(mut self) -> Vec<ShortlistEntry> {
         self.prune();
-        self.rows.sort_unstable_by_key(Listed::order);
+        self.rows.sort_unstable_by_key(ShortlistEntry::order);
         self.rows
     }
 }
 
-impl Listed {
+impl ShortlistEntry {
     fn order(&self) -> (SortKey, u32) {
         (SortKey::new(self.distance, self.row.0), self.row.1)
     }

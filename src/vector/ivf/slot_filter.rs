@@ -1,6 +1,6 @@
 //! A filter in slot order: the matching slots, and the clusters without a match.
 
-use super::clusters::{Clusters, Place};
+use super::clusters::{Clusters, RowSlot};
 
 /// The matching rows of an index, as bitmaps of 64-bit words.
 #[derive(Debug)]
@@ -14,7 +14,7 @@ pub struct SlotFilter {
 
 impl SlotFilter {
     /// Builds a filter that matches `places`.
-    pub fn new(clusters: &Clusters, places: impl IntoIterator<Item = Place>) -> Self {
+    pub fn new(clusters: &Clusters, places: impl IntoIterator<Item = RowSlot>) -> Self {
         let mut filter = Self {
             slots: vec![0; clusters.rows().div_ceil(64)],
             empty: vec![0; clusters.len().div_ceil(64)],
@@ -22,7 +22,7 @@ impl SlotFilter {
         };
         places
             .into_iter()
-            .for_each(|Place { slot, .. }| filter.slots[slot as usize / 64] |= 1 << (slot % 64));
+            .for_each(|RowSlot { slot, .. }| filter.slots[slot as usize / 64] |= 1 << (slot % 64));
         for cluster in 0..clusters.len() {
             let slots = clusters.slots(cluster);
             let is_empty = slots

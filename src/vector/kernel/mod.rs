@@ -86,7 +86,7 @@ pub fn active() -> &'static Kernels {
 
 /// Selects a kernel set by name, for comparisons. All sets return bitwise identical results.
 ///
-/// Errors: `InvalidRequest` naming the sets that this processor can run; `Internal` if another is in use already.
+/// Errors: `InvalidRequest` naming the sets that this processor can run; `Internal` if another is already in use.
 pub fn choose(name: &str) -> Result<()> {
     let Some(chosen) = available().find(|kernels| kernels.name == name) else {
         let names: Vec<&str> = available().map(Kernels::name).collect();
@@ -97,7 +97,7 @@ pub fn choose(name: &str) -> Result<()> {
     };
     match ACTIVE.get_or_init(|| chosen).name == name {
         true => Ok(()),
-        false => Err(Error::internal("another instruction set is in use already")),
+        false => Err(Error::internal("another instruction set is already in use")),
     }
 }
 

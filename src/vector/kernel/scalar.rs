@@ -69,12 +69,12 @@ fn sum(query: &[f32], row: &[f32], add_term: impl Fn(f32, f32, f32) -> f32) -> f
         add_block(query, row);
     }
     if !row_tail.is_empty() {
-        add_block(&filled_up(query_tail), &filled_up(row_tail));
+        add_block(&zero_padded(query_tail), &zero_padded(row_tail));
     }
     add_lanes(lanes)
 }
 
-fn filled_up(tail: &[f32]) -> [f32; LANES] {
+fn zero_padded(tail: &[f32]) -> [f32; LANES] {
     let mut block = [0.0; LANES];
     block[..tail.len()].copy_from_slice(tail);
     block

@@ -27,13 +27,13 @@ impl Numbers {
 
 /// The sums of one row: dot product, squared difference, squared norm; each with the sum of the
 /// magnitudes of its terms, which rounding errors are relative to.
-struct Exact {
+struct ExactSums {
     dot: (f64, f64),
     l2_squared: (f64, f64),
     norm: (f64, f64),
 }
 
-fn exact(query: &[f32], row: &[f32]) -> Exact {
+fn exact(query: &[f32], row: &[f32]) -> ExactSums {
     let sum = |term: fn(f64, f64) -> f64| {
         let terms = query
             .iter()
@@ -43,7 +43,7 @@ fn exact(query: &[f32], row: &[f32]) -> Exact {
             (sum + term, size + term.abs())
         })
     };
-    Exact {
+    ExactSums {
         dot: sum(|q, x| q * x),
         l2_squared: sum(|q, x| (q - x) * (q - x)),
         norm: sum(|_, x| x * x),

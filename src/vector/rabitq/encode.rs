@@ -8,7 +8,7 @@
 //!
 //! The query-independent factors are stored: `add` and `multiply` of both codes, and `error` of the scan code.
 
-use super::round::{from_bf16, largest_size, nearest, nearest_bf16, nearest_bits, upper_bf16};
+use super::round::{from_bf16, max_abs, nearest, nearest_bf16, nearest_bits, upper_bf16};
 use super::space::Space;
 use crate::vector::kernel::{
     self, Kernels,
@@ -42,7 +42,7 @@ impl RowCodeBits {
     }
 
     /// Quantization levels per sign.
-    fn levels_a_sign(self) -> f32 {
+    fn levels_per_sign(self) -> f32 {
         match self {
             Self::Four => 8.0,
             Self::Eight => 128.0,
@@ -303,7 +303,7 @@ impl<'a> Encoder<'a> {
         step_min: f32,
         codes: &mut Vec<u8>,
     ) {
-        let levels = bits.levels_a_sign();
+        let levels = bits.levels_per_sign();
         self.round_to_grid(levels, bits.step(), step_min);
         let code = |point: f32| nearest_bits(point + (levels - 0.5));
         match bits {
@@ -344,7 +344,7 @@ impl<'a> Encoder<'a> {
     #[inline(always)]
     fn round_to_grid(&mut self, levels: f32, step: f32, step_min: f32) {
         let deviation = (self.norm_squared / self.residual.len() as f32).sqrt();
-        let farthest = largest_size(&self.residual).min(deviation * step * levels);
+        let farthest = max_abs(&self.residual).min(deviation * step * levels);
         let farthest = farthest.max(step_min * levels);
         let scale = if farthest > 0.0 {
             levels / farthest

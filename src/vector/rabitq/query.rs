@@ -1,7 +1,7 @@
 //! Distance estimation between a query and codes.
 
 use super::encode::{ERROR_SHARE_MIN, split_row_code};
-use super::round::{largest_size, nearest_bits};
+use super::round::{max_abs, nearest_bits};
 use super::space::Space;
 use crate::vector::kernel::{
     self, Kernels,
@@ -254,7 +254,7 @@ fn sixteen_means(table: &ByteTable) -> u32 {
 
 /// Rounds the query to integers, in units of the scale returned.
 fn levels(placed: &[f32]) -> (Levels, f32) {
-    let scale = largest_size(placed) / f32::from(LEVEL_MAX);
+    let scale = max_abs(placed) / f32::from(LEVEL_MAX);
     let units = inverse(scale);
     let level = |q: f32| nearest_bits(q * units) as i16;
     let lines = placed.as_chunks::<32>().0.iter();

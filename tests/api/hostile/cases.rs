@@ -90,7 +90,7 @@ fn deep() -> Vec<Case> {
             QUERY,
             &json!({"queries": [{"queries": [{"rank_by": ["id", "asc"], "limit": 1}]}]}),
             400,
-            "belongs beside",
+            "belongs next to",
         ),
         case(
             "text of a filter within parentheses",

@@ -102,11 +102,11 @@ async fn body_in_another_encoding_is_refused_by_its_name_and_a_byte_order_mark_i
     for (body, error) in [
         (
             damaged,
-            "the body is not UTF-8: byte 0xe6 at line 1 column 18 belongs to no character",
+            "the body is not UTF-8: byte 0xe6 at line 1 column 18 is invalid",
         ),
         (
             whole[..19].to_vec(),
-            "the body is not whole: it ends within a character",
+            "the body is truncated: it ends within a character",
         ),
     ] {
         let (_, answer) = ask(&app, WRITE, body).await;

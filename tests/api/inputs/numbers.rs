@@ -249,8 +249,9 @@ async fn number_that_json_has_not_is_refused_by_row_id_and_attribute() {
         ),
     ] {
         for word in ["NaN", "Infinity", "-Infinity", "nan", "-inf", "None"] {
-            let found =
-                format!("the body is not JSON: {place}found {word}, which JSON has not: send null");
+            let found = format!(
+                "the body is not JSON: {place}found {word}, which JSON does not allow: send null"
+            );
             refused(&app, WRITE, body.replace('@', word), &[&found]).await;
         }
     }
@@ -266,7 +267,7 @@ async fn number_that_json_has_not_is_refused_by_row_id_and_attribute() {
         &app,
         WRITE,
         r#"{"upsert_rows": [{"id": 1, "b": True}]}"#,
-        &["found True, which JSON writes in small letters"],
+        &["found True, which JSON writes in lower case"],
     )
     .await;
     // Strings that only resemble such numbers.

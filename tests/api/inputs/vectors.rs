@@ -47,7 +47,7 @@ async fn lists_of_one_length_become_vectors_by_a_schema_alone() {
             &app,
             WRITE,
             beside.to_string(),
-            &["`embedding`", "by a `schema` alone"],
+            &["`embedding`", "with a `schema` alone"],
         )
         .await;
         let without = json!({"schema": schema});

@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 
 use serde_json::Value;
 
-use super::model::{Doc, Model, Refused, SEMANTICS, SHAPE};
+use super::model::{Doc, ErrorStatus, Model, SEMANTICS, SHAPE};
 use super::pattern;
 use super::value::{Datum, Id, Kind, Scalar, order, read, read_scalar};
 
@@ -29,7 +29,7 @@ const OF_ELEMENTS: [&str; 2] = ["ContainsAny", "NotContainsAny"];
 const GLOBS: [&str; 4] = ["Glob", "NotGlob", "IGlob", "NotIGlob"];
 
 /// Rejects a filter that is malformed or does not fit the schema.
-pub(super) fn check(model: &Model, filter: &Value) -> Result<(), Refused> {
+pub(super) fn check(model: &Model, filter: &Value) -> Result<(), ErrorStatus> {
     let parts = filter.as_array().ok_or(SHAPE)?;
     match parts.as_slice() {
         [Value::String(name), children] if name == "And" || name == "Or" => {
@@ -68,7 +68,7 @@ pub(super) fn holds(model: &Model, id: &Id, doc: &Doc, filter: &Value) -> bool {
     }
 }
 
-fn operand(model: &Model, name: &str, op: &str, value: &Value) -> Result<Operand, Refused> {
+fn operand(model: &Model, name: &str, op: &str, value: &Value) -> Result<Operand, ErrorStatus> {
     let known = COMPARISONS.contains(&op)
         || OF_ELEMENT.contains(&op)
         || OF_ELEMENTS.contains(&op)
@@ -126,7 +126,7 @@ fn operand(model: &Model, name: &str, op: &str, value: &Value) -> Result<Operand
         None if value.is_null() || value.is_array() => Err(SEMANTICS),
         None => Ok(Datum::Bool(false)),
     };
-    let many = |items: &[Value]| -> Result<Operand, Refused> {
+    let many = |items: &[Value]| -> Result<Operand, ErrorStatus> {
         let items: Result<_, _> = items.iter().map(one).collect();
         items.map(Operand::Many)
     };
@@ -163,7 +163,7 @@ fn operand(model: &Model, name: &str, op: &str, value: &Value) -> Result<Operand
 }
 
 /// `In` takes a list of values of one type, none of them null.
-fn list_of_one_type(value: &Value) -> Result<(), Refused> {
+fn list_of_one_type(value: &Value) -> Result<(), ErrorStatus> {
     let type_of = |value: &Value| match value {
         Value::Bool(_) => Some(0),
         Value::Number(_) => Some(1),

@@ -26,7 +26,7 @@ use serde_json::{Value, json};
 
 use make::Plan;
 use model::Model;
-use query::Expected;
+use query::ExpectedResult;
 use seed::Seed;
 use server::Server;
 
@@ -192,7 +192,7 @@ impl History {
         let n_segments = count("segments_searched") + count("segments_pruned");
         tally.pruned += count("segments_pruned");
         tally.spread += u64::from(n_segments > 1 && count("unindexed_rows") > 0);
-        if let Ok(Expected::Rows(expected)) = &expected {
+        if let Ok(ExpectedResult::Rows(expected)) = &expected {
             let n_found = expected.found.len();
             tally.telling += u64::from(n_found > 0 && n_found < model.docs.len());
         }

@@ -10,14 +10,14 @@ use super::value::{Datum, Id, Kind, Scalar, read};
 pub(super) type Doc = BTreeMap<String, Datum>;
 
 /// The HTTP status of a rejected request.
-pub(super) type Refused = u16;
+pub(super) type ErrorStatus = u16;
 
 /// JSON of the wrong shape.
-pub(super) const SHAPE: Refused = 422;
+pub(super) const SHAPE: ErrorStatus = 422;
 /// Well-formed but semantically invalid.
-pub(super) const SEMANTICS: Refused = 400;
+pub(super) const SEMANTICS: ErrorStatus = 400;
 /// The namespace does not exist.
-pub(super) const ABSENT: Refused = 404;
+pub(super) const ABSENT: ErrorStatus = 404;
 
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Attribute {
@@ -48,7 +48,7 @@ impl Model {
     }
 
     /// Parses an id; the namespace's first id determines the id type.
-    pub(super) fn read_id(&mut self, value: &Value) -> Result<Id, Refused> {
+    pub(super) fn read_id(&mut self, value: &Value) -> Result<Id, ErrorStatus> {
         let looks = match value {
             Value::String(_) => Scalar::Text,
             Value::Number(_) => Scalar::Uint,
@@ -59,7 +59,7 @@ impl Model {
     }
 
     /// Applies a request's `schema`, except for its metrics, which are returned.
-    pub(super) fn declare(&mut self, schema: &Value) -> Result<BTreeSet<String>, Refused> {
+    pub(super) fn declare(&mut self, schema: &Value) -> Result<BTreeSet<String>, ErrorStatus> {
         let mut metrics = BTreeSet::new();
         let schema = schema.as_object().ok_or(SHAPE)?;
         let dropped = schema.iter().filter(|(_, config)| config["drop"] == true);
@@ -141,7 +141,7 @@ impl Model {
     }
 
     /// Infers a document's undeclared attributes.
-    pub(super) fn infer(&mut self, document: &Map<String, Value>) -> Result<(), Refused> {
+    pub(super) fn infer(&mut self, document: &Map<String, Value>) -> Result<(), ErrorStatus> {
         for (name, value) in document {
             if name == "id" {
                 continue;
@@ -196,7 +196,7 @@ impl Model {
     pub(super) fn typed(
         &self,
         document: &Map<String, Value>,
-    ) -> Result<Vec<(String, Option<Datum>)>, Refused> {
+    ) -> Result<Vec<(String, Option<Datum>)>, ErrorStatus> {
         let mut typed = Vec::new();
         for (name, value) in document.iter().filter(|(name, _)| *name != "id") {
             let Some(attribute) = self.attributes.get(name) else {
@@ -222,7 +222,7 @@ impl Model {
     }
 }
 
-fn check_name(name: &str) -> Result<(), Refused> {
+fn check_name(name: &str) -> Result<(), ErrorStatus> {
     let legal = (1..=128).contains(&name.len()) && !name.starts_with('$');
     if legal { Ok(()) } else { Err(SEMANTICS) }
 }

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value};
 
-use super::model::{Model, Refused, SEMANTICS, SHAPE};
-use super::query::{Expected, Found, Rows, consistency, encoding, total};
+use super::model::{ErrorStatus, Model, SEMANTICS, SHAPE};
+use super::query::{ExpectedResult, Match, Rows, consistency, encoding, total};
 use super::value::Id;
 
 const FIELDS: [&str; 8] = [
@@ -20,7 +20,10 @@ const FIELDS: [&str; 8] = [
 ];
 
 impl Model {
-    pub(super) fn several(&self, sent: &Map<String, Value>) -> Result<Vec<Expected>, Refused> {
+    pub(super) fn several(
+        &self,
+        sent: &Map<String, Value>,
+    ) -> Result<Vec<ExpectedResult>, ErrorStatus> {
         if sent.keys().any(|name| !FIELDS.contains(&name.as_str())) {
             return Err(SEMANTICS);
         }
@@ -31,7 +34,7 @@ impl Model {
         }
         consistency(field("consistency"))?;
         let base64 = encoding(field("vector_encoding"))?;
-        let answers: Vec<Expected> = queries
+        let answers: Vec<ExpectedResult> = queries
             .iter()
             .map(|query| {
                 let query = query.as_object().ok_or(SHAPE)?;
@@ -54,7 +57,7 @@ impl Model {
             return if alone { Ok(answers) } else { Err(SEMANTICS) };
         };
         let lists = answers.into_iter().map(|answer| match answer {
-            Expected::Rows(rows) => Ok(rows),
+            ExpectedResult::Rows(rows) => Ok(rows),
             _ => Err(SEMANTICS),
         });
         let lists: Vec<Rows> = lists.collect::<Result<_, _>>()?;
@@ -66,7 +69,7 @@ impl Model {
             return Err(SEMANTICS);
         }
         let fused = fuse(&lists, constant, &weights);
-        Ok(vec![Expected::Rows(Rows {
+        Ok(vec![ExpectedResult::Rows(Rows {
             found: fused,
             offset,
             limit,
@@ -75,7 +78,7 @@ impl Model {
     }
 }
 
-fn options(rerank: &Value, n_lists: usize) -> Result<(f64, Vec<f64>), Refused> {
+fn options(rerank: &Value, n_lists: usize) -> Result<(f64, Vec<f64>), ErrorStatus> {
     let nothing = Map::new();
     let options = match rerank.as_array().ok_or(SHAPE)?.as_slice() {
         [Value::String(name)] if name == "RRF" => &nothing,
@@ -104,12 +107,12 @@ fn options(rerank: &Value, n_lists: usize) -> Result<(f64, Vec<f64>), Refused> {
     Ok((constant, weights))
 }
 
-fn fuse(lists: &[Rows], constant: f64, weights: &[f64]) -> Vec<Found> {
-    let mut fused: BTreeMap<Id, Found> = BTreeMap::new();
+fn fuse(lists: &[Rows], constant: f64, weights: &[f64]) -> Vec<Match> {
+    let mut fused: BTreeMap<Id, Match> = BTreeMap::new();
     for (rows, weight) in lists.iter().zip(weights) {
         for (at, found) in rows.window().into_iter().enumerate() {
             let score = weight / (constant + (at + 1) as f64);
-            let known = fused.entry(found.id.clone()).or_insert_with(|| Found {
+            let known = fused.entry(found.id.clone()).or_insert_with(|| Match {
                 dist: Some((0.0, 0.0)),
                 ..found.clone()
             });
@@ -120,8 +123,8 @@ fn fuse(lists: &[Rows], constant: f64, weights: &[f64]) -> Vec<Found> {
             }
         }
     }
-    let mut fused: Vec<Found> = fused.into_values().collect();
-    let score = |found: &Found| found.dist.map_or(0.0, |(score, _)| score);
+    let mut fused: Vec<Match> = fused.into_values().collect();
+    let score = |found: &Match| found.dist.map_or(0.0, |(score, _)| score);
     // Stable, so that equal scores stay in the order of ids.
     fused.sort_by(|one, other| score(other).total_cmp(&score(one)));
     fused

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::make;
-use super::query::{Expected, Rows};
+use super::query::{ExpectedResult, Rows};
 use super::totals::Totals;
 use super::{History, Namespace, Tally, verdict};
 
@@ -50,13 +50,13 @@ impl History {
         }
     }
 
-    fn dropped(&self, expected: &Expected, answer: &Value) {
+    fn dropped(&self, expected: &ExpectedResult, answer: &Value) {
         let gone = answer["type"] == json!("state_not_retained");
         assert!(gone, "history {}: {answer}, {expected:?}", self.number);
     }
 
     /// A query that can be paginated, and its full current result.
-    fn question(&mut self, namespace: &Namespace) -> Option<(Value, Expected)> {
+    fn question(&mut self, namespace: &Namespace) -> Option<(Value, ExpectedResult)> {
         let Namespace { model, plan, .. } = namespace;
         for _ in 0..TRIES {
             let mut query = make::query(&mut self.seed, plan, model);
@@ -68,7 +68,7 @@ impl History {
             fields.remove("offset");
             fields.insert("limit".to_owned(), json!(10_000));
             match model.query(&query) {
-                Ok(expected @ (Expected::Rows(_) | Expected::Totals(_))) => {
+                Ok(expected @ (ExpectedResult::Rows(_) | ExpectedResult::Totals(_))) => {
                     return Some((query, expected));
                 }
                 _ => continue,
@@ -96,14 +96,14 @@ fn has_pages(query: &Value) -> bool {
 
 /// Checks a page's contents and whether more pages follow.
 fn of_page(
-    expected: &Expected,
+    expected: &ExpectedResult,
     begin: usize,
     page_rows: usize,
     answer: &Value,
 ) -> Result<(), String> {
     let (of_page, n_all) = match expected {
-        Expected::Rows(rows) => (
-            Expected::Rows(Rows {
+        ExpectedResult::Rows(rows) => (
+            ExpectedResult::Rows(Rows {
                 found: rows.found.clone(),
                 offset: begin,
                 limit: page_rows,
@@ -111,16 +111,16 @@ fn of_page(
             }),
             rows.found.len(),
         ),
-        Expected::Totals(totals) => {
+        ExpectedResult::Totals(totals) => {
             let page = totals.groups.iter().skip(begin).take(page_rows);
             let groups = page.cloned().collect();
             let totals_of_page = Totals {
                 grouped: true,
                 groups,
             };
-            (Expected::Totals(totals_of_page), totals.groups.len())
+            (ExpectedResult::Totals(totals_of_page), totals.groups.len())
         }
-        Expected::Several(_) => return Err("expected one question".to_owned()),
+        ExpectedResult::Several(_) => return Err("expected one question".to_owned()),
     };
     let more_follow = begin + page_rows < n_all;
     if answer["next_cursor"].is_string() != more_follow {

@@ -9,10 +9,10 @@ pub(super) const GLOBS: [&str; 14] = [
 /// Invalid globs.
 pub(super) const NO_GLOBS: [&str; 2] = ["[", "{a"];
 
-type Meaning = fn(&str) -> bool;
+type Matcher = fn(&str) -> bool;
 
 /// Regular expressions with equivalent predicates.
-pub(super) const REGEXES: [(&str, Meaning); 10] = [
+pub(super) const REGEXES: [(&str, Matcher); 10] = [
     ("", |_| true),
     ("b$", |text| text.ends_with('b')),
     ("^a", |text| text.starts_with('a')),

@@ -5,7 +5,7 @@ use std::cmp::Ordering;
 use serde_json::{Map, Value};
 
 use super::filter;
-use super::model::{ABSENT, Doc, Model, Refused, SEMANTICS, SHAPE};
+use super::model::{ABSENT, Doc, ErrorStatus, Model, SEMANTICS, SHAPE};
 use super::score::Score;
 use super::totals::Totals;
 use super::value::{Datum, Id, Kind, order, shown, vector};
@@ -33,7 +33,7 @@ pub(super) type Dist = Option<(f64, f64)>;
 
 /// A document that matches.
 #[derive(Debug, Clone)]
-pub(super) struct Found {
+pub(super) struct Match {
     pub(super) id: Id,
     pub(super) dist: Dist,
     /// The returned row, without the distance and computed values.
@@ -44,17 +44,17 @@ pub(super) struct Found {
 
 /// The expected result of a query.
 #[derive(Debug)]
-pub(super) enum Expected {
+pub(super) enum ExpectedResult {
     Rows(Rows),
     Totals(Totals),
-    Several(Vec<Expected>),
+    Several(Vec<ExpectedResult>),
 }
 
 /// The expected rows of a query.
 #[derive(Debug)]
 pub(super) struct Rows {
     /// All matches, in order.
-    pub(super) found: Vec<Found>,
+    pub(super) found: Vec<Match>,
     pub(super) offset: usize,
     pub(super) limit: usize,
     /// Whether the largest `$dist` comes first.
@@ -63,7 +63,7 @@ pub(super) struct Rows {
 
 impl Rows {
     /// The matches that are returned.
-    pub(super) fn window(&self) -> Vec<&Found> {
+    pub(super) fn window(&self) -> Vec<&Match> {
         self.found
             .iter()
             .skip(self.offset)
@@ -80,13 +80,13 @@ enum Rank {
 }
 
 /// A value computed per document.
-enum Compute {
+enum Computation {
     Score(Score),
     Distance(String, Vec<f32>),
 }
 
 impl Model {
-    pub(super) fn query(&self, body: &Value) -> Result<Expected, Refused> {
+    pub(super) fn query(&self, body: &Value) -> Result<ExpectedResult, ErrorStatus> {
         let sent = body.as_object().ok_or(SHAPE)?;
         if !self.exists {
             return Err(ABSENT);
@@ -95,7 +95,7 @@ impl Model {
             .get("queries")
             .is_some_and(|queries| !queries.is_null())
         {
-            return self.several(sent).map(Expected::Several);
+            return self.several(sent).map(ExpectedResult::Several);
         }
         let field = |name: &str| sent.get(name).filter(|value| !value.is_null());
         consistency(field("consistency"))?;
@@ -103,7 +103,11 @@ impl Model {
     }
 
     /// Evaluates one subquery.
-    pub(super) fn ask(&self, sent: &Map<String, Value>, base64: bool) -> Result<Expected, Refused> {
+    pub(super) fn ask(
+        &self,
+        sent: &Map<String, Value>,
+        base64: bool,
+    ) -> Result<ExpectedResult, ErrorStatus> {
         if sent.keys().any(|name| !FIELDS.contains(&name.as_str())) {
             return Err(SEMANTICS);
         }
@@ -122,7 +126,7 @@ impl Model {
             }
             let matching: Vec<&Doc> = matching.map(|(_, doc)| doc).collect();
             let totals = self.totals(sent, limit_of(sent)?, &matching)?;
-            return Ok(Expected::Totals(totals));
+            return Ok(ExpectedResult::Totals(totals));
         }
         if field("group_by").is_some() {
             return Err(SEMANTICS);
@@ -163,13 +167,13 @@ impl Model {
             let computed = computed.map(|(name, one)| (name.clone(), self.compute(one, id, doc)));
             computed.collect()
         };
-        let found = found.into_iter().map(|(id, doc, dist)| Found {
+        let found = found.into_iter().map(|(id, doc, dist)| Match {
             id: id.clone(),
             dist,
             row: show(id, doc),
             computed: compute(id, doc),
         });
-        Ok(Expected::Rows(Rows {
+        Ok(ExpectedResult::Rows(Rows {
             found: found.collect(),
             offset,
             limit,
@@ -177,7 +181,7 @@ impl Model {
         }))
     }
 
-    fn rank(&self, rank: &Value, filtered: bool) -> Result<Rank, Refused> {
+    fn rank(&self, rank: &Value, filtered: bool) -> Result<Rank, ErrorStatus> {
         let parts = rank.as_array().ok_or(SHAPE)?;
         match parts.as_slice() {
             [] => Err(SEMANTICS),
@@ -206,7 +210,7 @@ impl Model {
         }
     }
 
-    fn query_vector(&self, name: &str, query: &Value) -> Result<Vec<f32>, Refused> {
+    fn query_vector(&self, name: &str, query: &Value) -> Result<Vec<f32>, ErrorStatus> {
         let attribute = self.attributes.get(name).ok_or(SEMANTICS)?;
         let query = vector(query).ok_or(SEMANTICS)?;
         match attribute.kind {
@@ -215,7 +219,7 @@ impl Model {
         }
     }
 
-    fn computed(&self, sent: Option<&Value>) -> Result<Vec<(String, Compute)>, Refused> {
+    fn computed(&self, sent: Option<&Value>) -> Result<Vec<(String, Computation)>, ErrorStatus> {
         let nothing = Map::new();
         let sent = match sent {
             Some(sent) => sent.as_object().ok_or(SHAPE)?,
@@ -227,22 +231,22 @@ impl Model {
             }
             let compute = match one.as_array().map(Vec::as_slice) {
                 Some([Value::String(of), Value::String(how), query]) if how == "VectorDist" => {
-                    Compute::Distance(of.clone(), self.query_vector(of, query)?)
+                    Computation::Distance(of.clone(), self.query_vector(of, query)?)
                 }
-                _ => Compute::Score(Score::read(self, one)?),
+                _ => Computation::Score(Score::read(self, one)?),
             };
             Ok((name.clone(), compute))
         };
         sent.iter().map(read).collect()
     }
 
-    fn compute(&self, compute: &Compute, id: &Id, doc: &Doc) -> Dist {
+    fn compute(&self, compute: &Computation, id: &Id, doc: &Doc) -> Dist {
         match compute {
-            Compute::Score(score) => {
+            Computation::Score(score) => {
                 let score = score.of(self, id, doc).0.unwrap_or(0.0);
                 Some((score, 1e-9 * score))
             }
-            Compute::Distance(name, query) => match doc.get(name) {
+            Computation::Distance(name, query) => match doc.get(name) {
                 Some(Datum::Vector(row)) => Some(distance(self.metric(), query, row)),
                 _ => None,
             },
@@ -260,7 +264,7 @@ impl Model {
         rank: &Rank,
         columns: &[String],
         found: &mut Vec<(&Id, &Doc, Dist)>,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), ErrorStatus> {
         let names = per["attributes"].as_array().ok_or(SHAPE)?.iter();
         let names: Vec<&str> = names.filter_map(Value::as_str).collect();
         let limit = total(&per["limit"])?;
@@ -289,7 +293,7 @@ impl Model {
         Ok(())
     }
 
-    fn orderable(&self, name: &str) -> Result<(), Refused> {
+    fn orderable(&self, name: &str) -> Result<(), ErrorStatus> {
         if name == "id" {
             return Ok(());
         }
@@ -306,8 +310,8 @@ impl Model {
         &self,
         include: Option<&Value>,
         exclude: Option<&Value>,
-    ) -> Result<Vec<String>, Refused> {
-        let names = |value: &Value| -> Result<Vec<String>, Refused> {
+    ) -> Result<Vec<String>, ErrorStatus> {
+        let names = |value: &Value| -> Result<Vec<String>, ErrorStatus> {
             let names = value.as_array().ok_or(SHAPE)?.iter();
             names
                 .map(|name| name.as_str().map(str::to_owned).ok_or(SHAPE))
@@ -384,7 +388,7 @@ impl Model {
     }
 }
 
-fn key(key: &Value) -> Result<(String, bool), Refused> {
+fn key(key: &Value) -> Result<(String, bool), ErrorStatus> {
     match key.as_array().map(Vec::as_slice) {
         Some([Value::String(name), Value::String(how)]) if how == "asc" || how == "desc" => {
             Ok((name.clone(), how == "desc"))
@@ -438,7 +442,7 @@ fn distance(metric: &str, query: &[f32], row: &[f32]) -> (f64, f64) {
 }
 
 /// `limit` or `top_k`; `None` if both are absent.
-fn limit_of(sent: &Map<String, Value>) -> Result<Option<usize>, Refused> {
+fn limit_of(sent: &Map<String, Value>) -> Result<Option<usize>, ErrorStatus> {
     match (sent.get("limit"), sent.get("top_k")) {
         (Some(_), Some(_)) => Err(SEMANTICS),
         (None, None) => Ok(None),
@@ -447,7 +451,7 @@ fn limit_of(sent: &Map<String, Value>) -> Result<Option<usize>, Refused> {
 }
 
 /// A number of rows.
-pub(super) fn total(limit: &Value) -> Result<usize, Refused> {
+pub(super) fn total(limit: &Value) -> Result<usize, ErrorStatus> {
     let limit = match limit {
         Value::Object(parts) => parts.get("total").ok_or(SHAPE)?,
         limit => limit,
@@ -460,7 +464,7 @@ pub(super) fn total(limit: &Value) -> Result<usize, Refused> {
     fits.ok_or(SEMANTICS)
 }
 
-pub(super) fn encoding(asked: Option<&Value>) -> Result<bool, Refused> {
+pub(super) fn encoding(asked: Option<&Value>) -> Result<bool, ErrorStatus> {
     match asked {
         None => Ok(false),
         Some(Value::String(name)) if name == "float" => Ok(false),
@@ -469,7 +473,7 @@ pub(super) fn encoding(asked: Option<&Value>) -> Result<bool, Refused> {
     }
 }
 
-fn window(sent: &Map<String, Value>) -> Result<(usize, usize), Refused> {
+fn window(sent: &Map<String, Value>) -> Result<(usize, usize), ErrorStatus> {
     let limit = limit_of(sent)?.ok_or(SEMANTICS)?;
     let offset = match sent.get("offset") {
         None | Some(Value::Null) => 0,
@@ -482,7 +486,7 @@ fn window(sent: &Map<String, Value>) -> Result<(usize, usize), Refused> {
     Ok((limit, offset))
 }
 
-pub(super) fn consistency(asked: Option<&Value>) -> Result<(), Refused> {
+pub(super) fn consistency(asked: Option<&Value>) -> Result<(), ErrorStatus> {
     let Some(asked) = asked else {
         return Ok(());
     };

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::{Map, Value};
 
 use super::filter;
-use super::model::{Doc, Model, Refused, SEMANTICS, SHAPE};
+use super::model::{Doc, ErrorStatus, Model, SEMANTICS, SHAPE};
 use super::value::{Datum, Id, Kind, Scalar, read_scalar, weights};
 
 const CONNECTIVES: [&str; 3] = ["And", "Or", "Not"];
@@ -34,18 +34,18 @@ pub(super) enum Score {
 }
 
 /// The properties of an expression's values that validation depends on.
-struct Nature {
+struct ScoreProperties {
     signed: bool,
     time: bool,
 }
 
-const PLAIN: Nature = Nature {
+const PLAIN: ScoreProperties = ScoreProperties {
     signed: false,
     time: false,
 };
 
 impl Score {
-    pub(super) fn read(model: &Model, sent: &Value) -> Result<Self, Refused> {
+    pub(super) fn read(model: &Model, sent: &Value) -> Result<Self, ErrorStatus> {
         let (score, nature) = read(model, sent)?;
         not_negative(&nature)?;
         Ok(score)
@@ -134,14 +134,14 @@ fn number(value: &Datum) -> f64 {
     }
 }
 
-fn not_negative(nature: &Nature) -> Result<(), Refused> {
+fn not_negative(nature: &ScoreProperties) -> Result<(), ErrorStatus> {
     if nature.signed {
         return Err(SEMANTICS);
     }
     Ok(())
 }
 
-fn read(model: &Model, sent: &Value) -> Result<(Score, Nature), Refused> {
+fn read(model: &Model, sent: &Value) -> Result<(Score, ScoreProperties), ErrorStatus> {
     let parts = sent.as_array().ok_or(SHAPE)?;
     match parts.as_slice() {
         [Value::String(name), Value::String(how), query] if how == "SparseKNN" => {
@@ -155,7 +155,7 @@ fn read(model: &Model, sent: &Value) -> Result<(Score, Nature), Refused> {
         [Value::String(name), _] if CONNECTIVES.contains(&name.as_str()) => filter_of(model, sent),
         [Value::String(name), Value::String(attribute)] if name == "Attribute" => {
             let kind = numeric(model, attribute)?;
-            let nature = Nature {
+            let nature = ScoreProperties {
                 signed: kind != Scalar::Uint,
                 time: kind == Scalar::Time,
             };
@@ -170,7 +170,7 @@ fn read(model: &Model, sent: &Value) -> Result<(Score, Nature), Refused> {
             };
             let kind = numeric(model, attribute)?;
             let origin = read_scalar(kind, origin).ok_or(SEMANTICS)?;
-            let nature = Nature {
+            let nature = ScoreProperties {
                 signed: false,
                 time: kind == Scalar::Time,
             };
@@ -178,7 +178,7 @@ fn read(model: &Model, sent: &Value) -> Result<(Score, Nature), Refused> {
         }
         [Value::String(name), Value::Array(clauses)] if name == "Sum" || name == "Max" => {
             let (mut all, mut floors) = (Vec::new(), Vec::new());
-            let mut nature = Nature {
+            let mut nature = ScoreProperties {
                 signed: false,
                 time: true,
             };
@@ -231,12 +231,12 @@ fn read(model: &Model, sent: &Value) -> Result<(Score, Nature), Refused> {
     }
 }
 
-fn filter_of(model: &Model, sent: &Value) -> Result<(Score, Nature), Refused> {
+fn filter_of(model: &Model, sent: &Value) -> Result<(Score, ScoreProperties), ErrorStatus> {
     filter::check(model, sent)?;
     Ok((Score::Filter(sent.clone()), PLAIN))
 }
 
-fn numeric(model: &Model, name: &str) -> Result<Scalar, Refused> {
+fn numeric(model: &Model, name: &str) -> Result<Scalar, ErrorStatus> {
     match model.attributes.get(name).map(|one| one.kind) {
         Some(Kind::One(kind @ (Scalar::Int | Scalar::Uint | Scalar::Float | Scalar::Time))) => {
             Ok(kind)
@@ -245,7 +245,7 @@ fn numeric(model: &Model, name: &str) -> Result<Scalar, Refused> {
     }
 }
 
-fn shape(curve: &Map<String, Value>, nature: &Nature) -> Result<(f64, f64), Refused> {
+fn shape(curve: &Map<String, Value>, nature: &ScoreProperties) -> Result<(f64, f64), ErrorStatus> {
     let above_zero = |number: &Value| {
         let number = number.as_f64().ok_or(SHAPE)?;
         if number > 0.0 {

@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 
 use serde_json::{Map, Value};
 
-use super::model::{Doc, Model, Refused, SEMANTICS, SHAPE};
+use super::model::{Doc, ErrorStatus, Model, SEMANTICS, SHAPE};
 use super::value::{Datum, Kind, Scalar, order, shown};
 
 /// An aggregate value.
@@ -34,7 +34,7 @@ enum Fold {
 }
 
 /// A grouping key: label, attribute, and whether each list element forms a group.
-struct By {
+struct GroupKey {
     label: String,
     attribute: String,
     each: bool,
@@ -46,7 +46,7 @@ impl Model {
         sent: &Map<String, Value>,
         limit: Option<usize>,
         matching: &[&Doc],
-    ) -> Result<Totals, Refused> {
+    ) -> Result<Totals, ErrorStatus> {
         let field = |name: &str| sent.get(name).filter(|value| !value.is_null());
         for of_rows in ["rank_by", "include_attributes", "exclude_attributes"] {
             if field(of_rows).is_some() {
@@ -57,7 +57,7 @@ impl Model {
         let folds = folds.ok_or(SHAPE)?.iter();
         let folds: Vec<(String, Fold)> = folds
             .map(|(label, fold)| Ok((label.clone(), self.fold(fold)?)))
-            .collect::<Result<_, Refused>>()?;
+            .collect::<Result<_, ErrorStatus>>()?;
         if !(1..=8).contains(&folds.len()) {
             return Err(SEMANTICS);
         }
@@ -69,7 +69,7 @@ impl Model {
             }
         };
         let mut labels: Vec<&str> = folds.iter().map(|(label, _)| label.as_str()).collect();
-        labels.extend(by.iter().map(|by: &By| by.label.as_str()));
+        labels.extend(by.iter().map(|by: &GroupKey| by.label.as_str()));
         let mut attributes: Vec<&str> = by.iter().map(|by| by.attribute.as_str()).collect();
         let twice = has_twice(&mut labels) || has_twice(&mut attributes);
         let n_each = by.iter().filter(|by| by.each).count();
@@ -79,7 +79,7 @@ impl Model {
         Ok(self.grouped(&folds, &by, limit, matching))
     }
 
-    fn fold(&self, fold: &Value) -> Result<Fold, Refused> {
+    fn fold(&self, fold: &Value) -> Result<Fold, ErrorStatus> {
         let parts = fold.as_array().ok_or(SHAPE)?;
         let text: Vec<&str> = parts.iter().filter_map(Value::as_str).collect();
         match text.as_slice() {
@@ -95,7 +95,7 @@ impl Model {
         }
     }
 
-    fn by(&self, by: &Value) -> Result<By, Refused> {
+    fn by(&self, by: &Value) -> Result<GroupKey, ErrorStatus> {
         let (label, name, each) = match by {
             Value::String(name) => (name, name.as_str(), false),
             Value::Object(entry) => {
@@ -118,7 +118,7 @@ impl Model {
         if !fits || !attribute.filterable {
             return Err(SEMANTICS);
         }
-        Ok(By {
+        Ok(GroupKey {
             label: label.clone(),
             attribute: name.to_owned(),
             each,
@@ -128,7 +128,7 @@ impl Model {
     fn grouped(
         &self,
         folds: &[(String, Fold)],
-        by: &[By],
+        by: &[GroupKey],
         limit: Option<usize>,
         matching: &[&Doc],
     ) -> Totals {
@@ -176,7 +176,7 @@ fn has_twice(names: &mut [&str]) -> bool {
 }
 
 /// The groups that a document is in.
-fn keys(by: &[By], doc: &Doc) -> Vec<Vec<Option<Datum>>> {
+fn keys(by: &[GroupKey], doc: &Doc) -> Vec<Vec<Option<Datum>>> {
     let mut keys = vec![Vec::new()];
     for by in by {
         let values: Vec<Option<Datum>> = match doc.get(&by.attribute) {

@@ -2,13 +2,13 @@
 
 use serde_json::{Value, json};
 
-use super::model::Refused;
-use super::query::{Expected, Found, Rows};
+use super::model::ErrorStatus;
+use super::query::{ExpectedResult, Match, Rows};
 use super::totals::{Group, Number, Totals};
 
 /// Checks a query response.
 pub(super) fn of_query(
-    expected: &Result<Expected, Refused>,
+    expected: &Result<ExpectedResult, ErrorStatus>,
     status: u16,
     answer: &Value,
 ) -> Result<(), String> {
@@ -23,8 +23,8 @@ pub(super) fn of_query(
 }
 
 /// Checks the result of one subquery or several.
-pub(super) fn of_ask(expected: &Expected, answer: &Value) -> Result<(), String> {
-    if let Expected::Several(several) = expected {
+pub(super) fn of_ask(expected: &ExpectedResult, answer: &Value) -> Result<(), String> {
+    if let ExpectedResult::Several(several) = expected {
         let results = answer["results"].as_array().ok_or("no list of results")?;
         if results.len() != several.len() {
             return Err(format!("expected {} results", several.len()));
@@ -37,8 +37,8 @@ pub(super) fn of_ask(expected: &Expected, answer: &Value) -> Result<(), String> 
     let there = |name: &str| !answer[name].is_null();
     let found = ["rows", "aggregations", "aggregation_groups"].map(there);
     match expected {
-        Expected::Rows(rows) if found == [true, false, false] => of_rows(rows, answer),
-        Expected::Totals(totals) if found == [false, !totals.grouped, totals.grouped] => {
+        ExpectedResult::Rows(rows) if found == [true, false, false] => of_rows(rows, answer),
+        ExpectedResult::Totals(totals) if found == [false, !totals.grouped, totals.grouped] => {
             of_totals(totals, answer)
         }
         other => Err(format!("another kind of answer than {other:?}")),
@@ -87,7 +87,7 @@ fn of_rows(expected: &Rows, answer: &Value) -> Result<(), String> {
     if rows.len() != window.len() {
         return Err(format!("expected {} rows: {}", window.len(), show(&window)));
     }
-    let mut before: Option<(&Found, f64)> = None;
+    let mut before: Option<(&Match, f64)> = None;
     for (at, (row, wanted)) in rows.iter().zip(&window).enumerate() {
         let mut row = row.clone();
         let names = wanted.computed.iter().map(|(name, _)| name);
@@ -135,7 +135,7 @@ fn of_rows(expected: &Rows, answer: &Value) -> Result<(), String> {
 
 /// Checks that a write response has the expected fields and no forbidden ones.
 pub(super) fn of_write(
-    expected: &Result<Value, Refused>,
+    expected: &Result<Value, ErrorStatus>,
     status: u16,
     answer: &Value,
 ) -> Result<(), String> {
@@ -175,7 +175,7 @@ pub(super) fn of_write(
 }
 
 /// Checks an error response.
-pub(super) fn refusal(refused: Refused, status: u16, answer: &Value) -> Result<(), String> {
+pub(super) fn refusal(refused: ErrorStatus, status: u16, answer: &Value) -> Result<(), String> {
     let says = answer["status"] == "error" && answer["error"].is_string();
     if status == refused && says {
         return Ok(());
@@ -184,7 +184,7 @@ pub(super) fn refusal(refused: Refused, status: u16, answer: &Value) -> Result<(
 }
 
 /// Whether a row's computed values are within tolerance.
-fn near(wanted: &Found, computed: &[Option<Value>]) -> bool {
+fn near(wanted: &Match, computed: &[Option<Value>]) -> bool {
     let mut pairs = wanted.computed.iter().zip(computed);
     pairs.all(|((_, wanted), found)| match (wanted, found) {
         (None, None) => true,
@@ -195,7 +195,7 @@ fn near(wanted: &Found, computed: &[Option<Value>]) -> bool {
     })
 }
 
-fn show(window: &[&Found]) -> Value {
-    let row = |found: &&Found| json!([found.row, found.dist.map(|(dist, _)| dist)]);
+fn show(window: &[&Match]) -> Value {
+    let row = |found: &&Match| json!([found.row, found.dist.map(|(dist, _)| dist)]);
     window.iter().map(row).collect()
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::{Map, Value, json};
 
 use super::filter;
-use super::model::{ABSENT, Doc, Model, Refused, SEMANTICS, SHAPE};
+use super::model::{ABSENT, Doc, ErrorStatus, Model, SEMANTICS, SHAPE};
 use super::value::Id;
 
 const FIELDS: [&str; 16] = [
@@ -29,11 +29,11 @@ const FIELDS: [&str; 16] = [
 
 const METRICS: [&str; 3] = ["cosine_distance", "euclidean_squared", "dot_product"];
 
-type Sent = Map<String, Value>;
+type JsonDocument = Map<String, Value>;
 
 impl Model {
     /// Applies a request atomically; returns the response fields that the API specifies, with id lists sorted.
-    pub(super) fn write(&mut self, body: &Value) -> Result<Value, Refused> {
+    pub(super) fn write(&mut self, body: &Value) -> Result<Value, ErrorStatus> {
         let mut next = self.clone();
         let answer = next.apply(body)?;
         *self = next;
@@ -41,7 +41,7 @@ impl Model {
     }
 
     /// Applies a schema-only request.
-    pub(super) fn update_schema(&mut self, schema: &Value) -> Result<(), Refused> {
+    pub(super) fn update_schema(&mut self, schema: &Value) -> Result<(), ErrorStatus> {
         if !self.exists {
             return Err(ABSENT);
         }
@@ -51,7 +51,7 @@ impl Model {
         Ok(())
     }
 
-    fn apply(&mut self, body: &Value) -> Result<Value, Refused> {
+    fn apply(&mut self, body: &Value) -> Result<Value, ErrorStatus> {
         let sent = body.as_object().ok_or(SHAPE)?;
         if sent.keys().any(|name| !FIELDS.contains(&name.as_str())) {
             return Err(SEMANTICS);
@@ -100,18 +100,19 @@ impl Model {
         let patch_rows = patches.as_deref().unwrap_or_default();
         self.settle(field("schema"), field("distance_metric"), |next| {
             let patches = patch_rows.iter().map(|(_, patch)| patch);
-            let patches: Vec<&Sent> = patches
+            let patches: Vec<&JsonDocument> = patches
                 .chain(patch_filter.map(|(_, patch)| patch))
                 .collect();
             let documents = upsert_rows.iter().map(|(_, row)| row);
-            let documents: Vec<&Sent> = documents.chain(patches.clone()).collect();
+            let documents: Vec<&JsonDocument> = documents.chain(patches.clone()).collect();
             let before = next.attributes.clone();
             for document in &documents {
                 next.infer(document)?;
             }
             next.widen(&before, &documents);
             let vectors = next.vectors();
-            let names_one = |patch: &&Sent| vectors.iter().any(|name| patch.contains_key(name));
+            let names_one =
+                |patch: &&JsonDocument| vectors.iter().any(|name| patch.contains_key(name));
             if patches.iter().any(names_one) {
                 return Err(SEMANTICS);
             }
@@ -139,7 +140,7 @@ impl Model {
             ("delete_condition", &[]),
         ] {
             if let Some(condition) = field(condition) {
-                let nothing = Sent::new();
+                let nothing = JsonDocument::new();
                 let first = rows.first().map_or(&nothing, |(_, row)| row);
                 filter::check(self, &filled(condition, first))?;
             }
@@ -149,12 +150,12 @@ impl Model {
 
     fn run(
         &mut self,
-        sent: &Sent,
-        upserts: Option<Vec<(Id, Sent)>>,
-        patches: Option<Vec<(Id, Sent)>>,
+        sent: &JsonDocument,
+        upserts: Option<Vec<(Id, JsonDocument)>>,
+        patches: Option<Vec<(Id, JsonDocument)>>,
         deletes: Option<Vec<Id>>,
-        patch_filter: Option<(&Value, &Sent)>,
-    ) -> Result<Value, Refused> {
+        patch_filter: Option<(&Value, &JsonDocument)>,
+    ) -> Result<Value, ErrorStatus> {
         let condition = |name: &str| sent.get(name).filter(|value| !value.is_null());
         let mut deleted: Vec<Id> = Vec::new();
         let mut patched: Vec<Id> = Vec::new();
@@ -199,7 +200,7 @@ impl Model {
             let applies = match (self.docs.get(&id), condition("delete_condition")) {
                 (_, None) => true,
                 (None, Some(_)) => false,
-                (Some(doc), condition) => self.allows(condition, &id, doc, &Sent::new())?,
+                (Some(doc), condition) => self.allows(condition, &id, doc, &JsonDocument::new())?,
             };
             if applies {
                 self.docs.remove(&id);
@@ -231,7 +232,7 @@ impl Model {
         matching.map(|(id, _)| id.clone()).collect()
     }
 
-    fn patch(&mut self, id: &Id, patch: &Sent) -> Result<(), Refused> {
+    fn patch(&mut self, id: &Id, patch: &JsonDocument) -> Result<(), ErrorStatus> {
         let typed = self.typed(patch)?;
         let Some(doc) = self.docs.get_mut(id) else {
             return Ok(());
@@ -251,8 +252,8 @@ impl Model {
         condition: Option<&Value>,
         id: &Id,
         doc: &Doc,
-        new: &Sent,
-    ) -> Result<bool, Refused> {
+        new: &JsonDocument,
+    ) -> Result<bool, ErrorStatus> {
         let Some(condition) = condition else {
             return Ok(true);
         };
@@ -261,13 +262,16 @@ impl Model {
         Ok(filter::holds(self, id, doc, &condition))
     }
 
-    fn with_ids(&mut self, rows: Vec<Sent>) -> Result<Vec<(Id, Sent)>, Refused> {
+    fn with_ids(
+        &mut self,
+        rows: Vec<JsonDocument>,
+    ) -> Result<Vec<(Id, JsonDocument)>, ErrorStatus> {
         rows.into_iter()
             .map(|row| Ok((self.read_id(row.get("id").ok_or(SEMANTICS)?)?, row)))
             .collect()
     }
 
-    fn ids(&mut self, ids: &[Value]) -> Result<Vec<Id>, Refused> {
+    fn ids(&mut self, ids: &[Value]) -> Result<Vec<Id>, ErrorStatus> {
         ids.iter().map(|id| self.read_id(id)).collect()
     }
 
@@ -276,8 +280,8 @@ impl Model {
         &mut self,
         schema: Option<&Value>,
         metric: Option<&Value>,
-        bring: impl FnOnce(&mut Self) -> Result<(), Refused>,
-    ) -> Result<(), Refused> {
+        bring: impl FnOnce(&mut Self) -> Result<(), ErrorStatus>,
+    ) -> Result<(), ErrorStatus> {
         let before = self.vectors();
         let mut metrics = match schema {
             Some(schema) => self.declare(schema)?,
@@ -307,7 +311,10 @@ impl Model {
 }
 
 /// The documents of an operation, sent as rows or as columns.
-fn documents(rows: Option<&Value>, columns: Option<&Value>) -> Result<Option<Vec<Sent>>, Refused> {
+fn documents(
+    rows: Option<&Value>,
+    columns: Option<&Value>,
+) -> Result<Option<Vec<JsonDocument>>, ErrorStatus> {
     let of_row = |row: &Value| row.as_object().cloned().ok_or(SHAPE);
     match (rows, columns) {
         (None, None) => Ok(None),
@@ -320,7 +327,7 @@ fn documents(rows: Option<&Value>, columns: Option<&Value>) -> Result<Option<Vec
             let columns = columns.as_object().ok_or(SHAPE)?;
             let n_rows = columns.get("id").ok_or(SEMANTICS)?;
             let n_rows = n_rows.as_array().ok_or(SHAPE)?.len();
-            let mut rows = vec![Sent::new(); n_rows];
+            let mut rows = vec![JsonDocument::new(); n_rows];
             for (name, cells) in columns {
                 let cells = cells.as_array().ok_or(SHAPE)?;
                 if cells.len() != n_rows {
@@ -335,7 +342,7 @@ fn documents(rows: Option<&Value>, columns: Option<&Value>) -> Result<Option<Vec
     }
 }
 
-fn patch_by_filter(sent: &Value) -> Result<(&Value, &Sent), Refused> {
+fn patch_by_filter(sent: &Value) -> Result<(&Value, &JsonDocument), ErrorStatus> {
     let sent = sent.as_object().ok_or(SHAPE)?;
     let filter = sent.get("filters").ok_or(SHAPE)?;
     let patch = sent.get("patch").ok_or(SHAPE)?;
@@ -347,10 +354,10 @@ fn patch_by_filter(sent: &Value) -> Result<(&Value, &Sent), Refused> {
 }
 
 fn distinct(
-    upserts: &Option<Vec<(Id, Sent)>>,
-    patches: &Option<Vec<(Id, Sent)>>,
+    upserts: &Option<Vec<(Id, JsonDocument)>>,
+    patches: &Option<Vec<(Id, JsonDocument)>>,
     deletes: &Option<Vec<Id>>,
-) -> Result<(), Refused> {
+) -> Result<(), ErrorStatus> {
     let mut seen = BTreeSet::new();
     let rows = upserts.iter().chain(patches).flatten().map(|(id, _)| id);
     match rows
@@ -362,7 +369,7 @@ fn distinct(
     }
 }
 
-fn filled(condition: &Value, new: &Sent) -> Value {
+fn filled(condition: &Value, new: &JsonDocument) -> Value {
     match condition {
         Value::Array(items) => items.iter().map(|item| filled(item, new)).collect(),
         Value::Object(reference) => match reference.get("$ref_new").and_then(Value::as_str) {

@@ -170,6 +170,6 @@ test("copies and branches are refused before anything is made", async () => {
   });
   await refused(started, sdk.InternalServerError, "not supported", "startCopyFrom");
   const polled = client.get("/v1/namespaces/target/operations/token?stainless_overload=pollCopyFrom");
-  await refused(polled, sdk.NotFoundError, "knows no operation", "pollCopyFrom");
+  await refused(polled, sdk.NotFoundError, "has no operation", "pollCopyFrom");
   assert.equal(await target.exists(), false);
 });

@@ -178,7 +178,7 @@ fn bucket_of_each_version_takes_writes_and_flushes() {
 }
 
 /// Replaces a document, adds one, flushes, and verifies from a cold server.
-async fn writes_stay(bucket: &Folder, shelf: &story::Shelf) {
+async fn writes_stay(bucket: &Folder, shelf: &story::NamespaceFixture) {
     let rows = |(status, answer): (u16, Value)| {
         assert_eq!(status, 200, "{}: {answer}", shelf.name);
         answer["rows"].as_array().cloned().unwrap_or_default()

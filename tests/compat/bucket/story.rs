@@ -48,7 +48,7 @@ pub(super) fn everything(ns: &str) -> Step {
 }
 
 /// A namespace with attributes of every type: its name and id format.
-pub(super) struct Shelf {
+pub(super) struct NamespaceFixture {
     pub(super) name: &'static str,
     id: fn(u64) -> Value,
     id_type: &'static str,
@@ -56,20 +56,20 @@ pub(super) struct Shelf {
 }
 
 /// Only a log; segments and a log; dropped once and created again with ids of another kind.
-pub(super) const SHELVES: [Shelf; 3] = [
-    Shelf {
+pub(super) const SHELVES: [NamespaceFixture; 3] = [
+    NamespaceFixture {
         name: "tail",
         id: |n| json!(format!("dokument-ü-{n:03}")),
         id_type: "string",
         metric: "cosine_distance",
     },
-    Shelf {
+    NamespaceFixture {
         name: "segments",
         id: |n| json!(n * 1_000_000_007),
         id_type: "uint",
         metric: "euclidean_squared",
     },
-    Shelf {
+    NamespaceFixture {
         name: "again",
         id: |n| json!(uuid(n)),
         id_type: "uuid",
@@ -84,7 +84,7 @@ fn uuid(n: u64) -> String {
     )
 }
 
-impl Shelf {
+impl NamespaceFixture {
     fn schema(&self) -> Value {
         json!({
             "id": self.id_type,
@@ -375,7 +375,7 @@ pub(super) fn questions() -> Vec<Step> {
     steps
 }
 
-fn about(shelf: &Shelf) -> Vec<Step> {
+fn about(shelf: &NamespaceFixture) -> Vec<Step> {
     let mut bodies = vec![json!({"rank_by": ["id", "desc"], "limit": 5, "offset": 2})];
     for order in [
         json!(["rank", "asc"]),

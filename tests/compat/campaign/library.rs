@@ -27,13 +27,13 @@ const DOCUMENTS: i64 = 6_000;
 
 /// A query result and the state it was read from.
 #[derive(Debug, PartialEq)]
-pub(super) struct Answered {
+pub(super) struct QueryOutput {
     pub(super) rows: Vec<Row>,
     pub(super) seq: WalSeq,
     rows_total: u64,
 }
 
-pub(super) type Answers = Vec<Result<Answered>>;
+pub(super) type QueryOutputs = Vec<Result<QueryOutput>>;
 
 pub(super) struct Library {
     dir: tempfile::TempDir,
@@ -273,7 +273,7 @@ impl Library {
     }
 
     /// Runs the queries on a cold server.
-    pub(super) fn ask(&self) -> Answers {
+    pub(super) fn ask(&self) -> QueryOutputs {
         self.runtime.block_on(async {
             let engine = self.engine(2).await;
             // Leave corruption unrepaired; other tests cover repair.
@@ -287,7 +287,7 @@ impl Library {
             asked.extend(questions_of_maps().map(|query| (atlas(), query)));
             for (name, query) in asked {
                 let reply = engine.query(&name, query).await;
-                answers.push(reply.map(|reply| Answered {
+                answers.push(reply.map(|reply| QueryOutput {
                     rows: reply.rows,
                     seq: reply.coverage.as_of_seq,
                     rows_total: reply.coverage.rows_total,

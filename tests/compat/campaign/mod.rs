@@ -11,7 +11,7 @@ mod library;
 use std::collections::BTreeMap;
 
 use elacsym::error::{Error, ErrorKind};
-use library::{Answers, Library};
+use library::{Library, QueryOutputs};
 
 use crate::objects::kind_of;
 
@@ -161,9 +161,9 @@ fn campaign_any_damaged_object_is_named_or_harmless() {
         library.restore(damage.objects.keys());
         let judged = judge(&before, &answers, &damage);
         match &judged {
-            Ok(Seen::Named) => named += 1,
-            Ok(Seen::Nothing) => harmless += 1,
-            Ok(Seen::Earlier) => earlier += 1,
+            Ok(CorruptionEffect::Named) => named += 1,
+            Ok(CorruptionEffect::Nothing) => harmless += 1,
+            Ok(CorruptionEffect::Earlier) => earlier += 1,
             Err(fault) => wrong.push(format!("case {case}, {}: {fault}", damage.what)),
         }
         let advisory = changed.iter().all(|key| is_advisory(key));
@@ -171,8 +171,8 @@ fn campaign_any_damaged_object_is_named_or_harmless() {
         // Manifests, slots that no manifest needs and the newest slot are unreferenced, so their loss goes unnoticed.
         let may_go = damage.takes("manifest")
             || damage.takes("slot") && changed.iter().all(|key| is_newest(&library, key))
-            || damage.takes("slot") && matches!(judged, Ok(Seen::Nothing));
-        let is_named = matches!(judged, Ok(Seen::Named));
+            || damage.takes("slot") && matches!(judged, Ok(CorruptionEffect::Nothing));
+        let is_named = matches!(judged, Ok(CorruptionEffect::Named));
         if is_named && marked.is_empty() {
             let what = &damage.what;
             wrong.push(format!("case {case}, {what}: nothing was marked"));
@@ -193,7 +193,7 @@ fn campaign_any_damaged_object_is_named_or_harmless() {
 
 /// The observed effect of a corruption.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Seen {
+enum CorruptionEffect {
     /// An error named the object.
     Named,
     /// Undetected and harmless.
@@ -210,12 +210,16 @@ fn is_newest(library: &Library, key: &str) -> bool {
     last.is_some_and(|last| last == key)
 }
 
-fn judge(before: &Answers, after: &Answers, damage: &Damage) -> Result<Seen, String> {
-    let mut seen = Seen::Nothing;
+fn judge(
+    before: &QueryOutputs,
+    after: &QueryOutputs,
+    damage: &Damage,
+) -> Result<CorruptionEffect, String> {
+    let mut seen = CorruptionEffect::Nothing;
     for (question, (before, after)) in before.iter().zip(after).enumerate() {
         let whole = before.as_ref().ok();
         match after {
-            Err(error) if names_it(error, damage) => seen = Seen::Named,
+            Err(error) if names_it(error, damage) => seen = CorruptionEffect::Named,
             Err(error) => {
                 let kind = error.kind();
                 return Err(format!("question {question}: {kind:?}: {}", error.chain()));
@@ -224,7 +228,7 @@ fn judge(before: &Answers, after: &Answers, damage: &Damage) -> Result<Seen, Str
             Ok(found)
                 if damage.takes("slot") && whole.is_some_and(|whole| found.seq < whole.seq) =>
             {
-                seen = Seen::Earlier;
+                seen = CorruptionEffect::Earlier;
             }
             Ok(found) => {
                 let n_rows = found.rows.len();

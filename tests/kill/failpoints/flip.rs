@@ -2,7 +2,7 @@
 
 use elacsym::runtime::failpoint::VARIABLE;
 
-use super::stage::{Before, NAMESPACE, Stages};
+use super::stage::{InitialState, NAMESPACE, Stages};
 use crate::client::Client;
 use crate::journal::Journal;
 use crate::server::{Process, Server};
@@ -26,7 +26,7 @@ fn metric(server: &Server, name: &str) -> u64 {
 #[test]
 fn failpoint_flipped_block_is_fetched_again_and_named_where_it_stays_wrong() {
     let stages = Stages::set_bare();
-    let stage = stages.copy(Before::Small);
+    let stage = stages.copy(InitialState::Small);
     let ids: Vec<u64> = stage.journals.iter().flat_map(Journal::ids).collect();
     let server = Server::start(stage.path());
     let client = Client::new(&server.url, NAMESPACE);

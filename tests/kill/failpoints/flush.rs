@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
 
-use super::stage::{Before, NAMESPACE, Stages, named};
+use super::stage::{InitialState, NAMESPACE, Stages, named};
 use crate::client::Client;
 use crate::kills::audit;
 use crate::server::{Process, Server};
@@ -73,7 +73,7 @@ fn flush_until(client: &Client, stop: &AtomicBool) -> Result<(), String> {
 }
 
 /// Checks that flushes work again and truncated blocks are deleted.
-pub(super) fn flush_on(client: &Client, data: &Path, before: Before) {
+pub(super) fn flush_on(client: &Client, data: &Path, before: InitialState) {
     for value in 0..FLUSHES_TO_CLEAN {
         client.upsert(&[(SPARE_ID, value)]);
         let flushed = client.try_flush().expect("an answer");
@@ -86,7 +86,7 @@ pub(super) fn flush_on(client: &Client, data: &Path, before: Before) {
     let block = own.join("wal/000000000000/").display().to_string();
     let left = named(data, &block).len();
     assert!(
-        before != Before::Long || left == 0,
+        before != InitialState::Long || left == 0,
         "{left} slots of block 0"
     );
 }
@@ -95,7 +95,7 @@ pub(super) fn flush_on(client: &Client, data: &Path, before: Before) {
 #[test]
 fn failpoint_claim_of_a_dead_node_holds_a_flush_up_for_seconds() {
     let stages = Stages::set_bare();
-    let mut stage = stages.copy(Before::Small);
+    let mut stage = stages.copy(InitialState::Small);
     let order = (VARIABLE, "f2=die-before@1");
     let armed = Process::start_with(stage.path(), &[order], &[]).serving();
     let client = Client::new(&armed.url, NAMESPACE);

@@ -17,12 +17,12 @@ use std::thread;
 use elacsym::runtime::failpoint::VARIABLE;
 
 use crate::client::{Client, Values};
-use crate::journal::{Ended, Journal};
+use crate::journal::{Journal, SeriesOutcome};
 use crate::kills::audit;
 use crate::server::{Process, Server};
 use flush::{FLUSHING, Flusher};
-use stage::{Before, NAMESPACE, Stage, Stages};
-use table::{CASES, Case, Ends, Unanswered};
+use stage::{InitialState, NAMESPACE, Stage, Stages};
+use table::{CASES, Case, UnansweredWrites, WriterOutcome};
 
 /// Concurrent cases; most wait for the disk or a deadline.
 const CASES_AT_ONCE: usize = 6;
@@ -70,16 +70,16 @@ fn run(case: &Case, stages: &Stages) {
     let ended = write(&armed, &mut stage.journals, case);
     armed.process.says(&case.strike());
     if let Some(flusher) = flusher {
-        flusher.stop(case.ends == Ends::Dies);
+        flusher.stop(case.ends == WriterOutcome::Dies);
     }
     check_answers(case, &ended, &stage.journals);
-    if case.ends == Ends::Dies {
+    if case.ends == WriterOutcome::Dies {
         died(&mut armed.process);
         case.left.check(&stage.data());
         return audit_after(case, &mut stage, None);
     }
     // Other namespaces and other servers are unaffected.
-    if case.ends != Ends::UnknownForGood {
+    if case.ends != WriterOutcome::UnknownForGood {
         let elsewhere = Client::new(&armed.url, "elsewhere");
         elsewhere.upsert(&[(1, 10)]);
         assert_eq!(elsewhere.read(&[1]), Some(Values::from([(1, 10)])));
@@ -123,10 +123,10 @@ fn start_armed(case: &Case, stage: &Stage) -> Server {
     Process::start_with(stage.path(), &[(VARIABLE, case.order)], &settings).serving()
 }
 
-fn write(server: &Server, journals: &mut [Journal], case: &Case) -> Vec<Ended> {
+fn write(server: &Server, journals: &mut [Journal], case: &Case) -> Vec<SeriesOutcome> {
     let writers = case.writers();
     // A flush failpoint fires at an unpredictable time; writers must still be running to observe it.
-    let outlasts = case.flushing && matches!(case.ends, Ends::Dies | Ends::Hangs);
+    let outlasts = case.flushing && matches!(case.ends, WriterOutcome::Dies | WriterOutcome::Hangs);
     let writes = if outlasts { 50 * WRITES } else { WRITES };
     thread::scope(|scope| {
         let writing: Vec<_> = journals[..writers]
@@ -136,24 +136,31 @@ fn write(server: &Server, journals: &mut [Journal], case: &Case) -> Vec<Ended> {
                 scope.spawn(move || journal.write_keyed(&client, writes))
             })
             .collect();
-        let join = |writer: thread::ScopedJoinHandle<'_, Ended>| writer.join().expect("a writer");
+        let join =
+            |writer: thread::ScopedJoinHandle<'_, SeriesOutcome>| writer.join().expect("a writer");
         writing.into_iter().map(join).collect()
     })
 }
 
 /// Checks the writers' responses against the table.
-fn check_answers(case: &Case, ended: &[Ended], journals: &[Journal]) {
+fn check_answers(case: &Case, ended: &[SeriesOutcome], journals: &[Journal]) {
     let refused: u64 = journals.iter().map(|journal| journal.refused).sum();
     let order = case.order;
-    let told = |what: Ended| ended.iter().filter(|ended| **ended == what).count();
-    let (done, unknown, gone) = (told(Ended::Done), told(Ended::Unknown), told(Ended::Gone));
+    let told = |what: SeriesOutcome| ended.iter().filter(|ended| **ended == what).count();
+    let (done, unknown, gone) = (
+        told(SeriesOutcome::Done),
+        told(SeriesOutcome::Unknown),
+        told(SeriesOutcome::Gone),
+    );
     let as_promised = match case.ends {
-        Ends::Dies => gone > 0 && unknown == 0 && refused == 0,
-        Ends::Unnoticed | Ends::HangsBehind => done == ended.len() && refused == 0,
-        Ends::Refused => done == ended.len() && refused > 0,
-        Ends::Unknown => unknown > 0 && gone == 0 && refused == 0,
-        Ends::UnknownForGood => unknown > 0 && gone == 0,
-        Ends::Hangs => unknown == ended.len() && refused == 0,
+        WriterOutcome::Dies => gone > 0 && unknown == 0 && refused == 0,
+        WriterOutcome::Unnoticed | WriterOutcome::HangsBehind => {
+            done == ended.len() && refused == 0
+        }
+        WriterOutcome::Refused => done == ended.len() && refused > 0,
+        WriterOutcome::Unknown => unknown > 0 && gone == 0 && refused == 0,
+        WriterOutcome::UnknownForGood => unknown > 0 && gone == 0,
+        WriterOutcome::Hangs => unknown == ended.len() && refused == 0,
     };
     assert!(as_promised, "{order}: {ended:?}, {refused} refused");
 }
@@ -212,7 +219,7 @@ fn audit_and_count(server: &Server, journals: &mut [Journal], when: &str) -> u64
     count(journals) - before
 }
 
-impl Unanswered {
+impl UnansweredWrites {
     fn check(self, applied: u64) {
         match self {
             Self::NoneApplied => assert_eq!(applied, 0, "unanswered writes were applied"),
@@ -234,7 +241,7 @@ fn failpoint_at_the_record_of_a_drop_leaves_it_dropped() {
         ("n1=hang-before@1", Some(503)),
         ("n1=hang-after@1", Some(503)),
     ] {
-        let stage = stages.copy(Before::Small);
+        let stage = stages.copy(InitialState::Small);
         let armed =
             Process::start_with(stage.path(), &[(VARIABLE, order)], &[DEADLINE, GRACE]).serving();
         let status = Client::new(&armed.url, NAMESPACE).try_delete_namespace();
@@ -259,7 +266,7 @@ fn failpoint_at_the_record_of_a_drop_leaves_it_dropped() {
 #[test]
 fn failpoint_malformed_order_is_refused() {
     let stages = Stages::set_bare();
-    let stage = stages.copy(Before::Nothing);
+    let stage = stages.copy(InitialState::Nothing);
     let order = (VARIABLE, "w3=explode@1");
     let mut process = Process::start_with(stage.path(), &[order], &[]);
     let status = process.wait_for_end();

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use tempfile::TempDir;
 
 use crate::client::Client;
-use crate::journal::{Ended, Journal};
+use crate::journal::{Journal, SeriesOutcome};
 use crate::random::Random;
 use crate::server::Server;
 
@@ -19,7 +19,7 @@ const SMALL_WRITES: u64 = 5;
 
 /// The store's contents before the armed server starts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Before {
+pub(super) enum InitialState {
     /// An initialised store without a namespace.
     Nothing,
     /// A namespace of a few slots.
@@ -72,7 +72,7 @@ impl Stage {
         for journal in &mut self.journals {
             let here = left.min(writes.div_ceil(WRITERS));
             left -= here;
-            assert_eq!(journal.write_keyed(&client, here), Ended::Done);
+            assert_eq!(journal.write_keyed(&client, here), SeriesOutcome::Done);
         }
         assert_eq!(server.terminate().code(), Some(0));
     }
@@ -108,11 +108,11 @@ impl Stages {
         }
     }
 
-    pub(super) fn copy(&self, before: Before) -> Stage {
+    pub(super) fn copy(&self, before: InitialState) -> Stage {
         match before {
-            Before::Nothing => self.nothing.copy(),
-            Before::Small => self.small.copy(),
-            Before::Long => self.long.as_ref().expect("it was set").copy(),
+            InitialState::Nothing => self.nothing.copy(),
+            InitialState::Small => self.small.copy(),
+            InitialState::Long => self.long.as_ref().expect("it was set").copy(),
         }
     }
 }
@@ -132,7 +132,7 @@ fn copy_tree(from: &Path, to: &Path) {
 
 /// The leftovers of a failpoint: checked, then degraded as a machine crash would.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Left {
+pub(super) enum Leftovers {
     Whatever,
     /// No second manifest; half of one is planted as a temporary file.
     HalfManifest,
@@ -146,7 +146,7 @@ pub(super) enum Left {
     WithoutNewestEntry,
 }
 
-impl Left {
+impl Leftovers {
     pub(super) fn check(self, data: &Path) {
         match self {
             Self::Whatever => {}

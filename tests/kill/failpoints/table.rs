@@ -2,23 +2,23 @@
 
 use elacsym::runtime::failpoint::{Action, FailPoint};
 
-use super::stage::{Before, Left, WRITERS};
+use super::stage::{InitialState, Leftovers, WRITERS};
 
 /// A failpoint setting, an initial state and the guaranteed outcome.
 #[derive(Debug)]
 pub(super) struct Case {
-    pub(super) before: Before,
+    pub(super) before: InitialState,
     pub(super) order: &'static str,
-    pub(super) ends: Ends,
-    pub(super) unanswered: Unanswered,
-    pub(super) left: Left,
+    pub(super) ends: WriterOutcome,
+    pub(super) unanswered: UnansweredWrites,
+    pub(super) left: Leftovers,
     /// Whether flushes are requested continuously during the case.
     pub(super) flushing: bool,
 }
 
 /// The outcome that writers observe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Ends {
+pub(super) enum WriterOutcome {
     /// The process dies; pending requests get no response.
     Dies,
     /// Every write is acknowledged all the same.
@@ -37,25 +37,25 @@ pub(super) enum Ends {
 
 /// The outcome of unanswered writes. Each is atomic in any case.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Unanswered {
+pub(super) enum UnansweredWrites {
     NoneApplied,
     /// At least the writes of the interrupted commit are applied; those queued behind it are not.
     SomeApplied,
     Any,
 }
 
-const fn case(order: &'static str, ends: Ends, unanswered: Unanswered) -> Case {
+const fn case(order: &'static str, ends: WriterOutcome, unanswered: UnansweredWrites) -> Case {
     Case {
-        before: Before::Small,
+        before: InitialState::Small,
         order,
         ends,
         unanswered,
-        left: Left::Whatever,
+        left: Leftovers::Whatever,
         flushing: false,
     }
 }
 
-const fn flushing(order: &'static str, ends: Ends, unanswered: Unanswered) -> Case {
+const fn flushing(order: &'static str, ends: WriterOutcome, unanswered: UnansweredWrites) -> Case {
     Case {
         flushing: true,
         ..case(order, ends, unanswered)
@@ -63,11 +63,11 @@ const fn flushing(order: &'static str, ends: Ends, unanswered: Unanswered) -> Ca
 }
 
 impl Case {
-    const fn from(self, before: Before) -> Self {
+    const fn from(self, before: InitialState) -> Self {
         Self { before, ..self }
     }
 
-    const fn leaving(self, left: Left) -> Self {
+    const fn leaving(self, left: Leftovers) -> Self {
         Self { left, ..self }
     }
 
@@ -79,28 +79,31 @@ impl Case {
     }
 
     pub(super) fn hangs(&self) -> bool {
-        matches!(self.ends, Ends::Hangs | Ends::HangsBehind)
+        matches!(self.ends, WriterOutcome::Hangs | WriterOutcome::HangsBehind)
     }
 
     /// Whether the affected server still serves the namespace.
     pub(super) fn goes_on(&self) -> bool {
-        !matches!(self.ends, Ends::Hangs | Ends::UnknownForGood)
+        !matches!(
+            self.ends,
+            WriterOutcome::Hangs | WriterOutcome::UnknownForGood
+        )
     }
 
     pub(super) fn writers(&self) -> usize {
         match (self.before, self.ends, self.unanswered) {
             // A second creator would take over from one that timed out.
-            (Before::Nothing, Ends::Hangs, _) => 1,
+            (InitialState::Nothing, WriterOutcome::Hangs, _) => 1,
             // With several writers, the response to the preceding write may be lost too.
-            (_, Ends::Dies, Unanswered::NoneApplied) => 1,
+            (_, WriterOutcome::Dies, UnansweredWrites::NoneApplied) => 1,
             _ => WRITERS as usize,
         }
     }
 }
 
-use Before::{Long, Nothing};
-use Ends::{Dies, Hangs, HangsBehind, Refused, Unknown, UnknownForGood, Unnoticed};
-use Unanswered::{Any, NoneApplied, SomeApplied};
+use InitialState::{Long, Nothing};
+use UnansweredWrites::{Any, NoneApplied, SomeApplied};
+use WriterOutcome::{Dies, Hangs, HangsBehind, Refused, Unknown, UnknownForGood, Unnoticed};
 
 /// All cases.
 pub(super) const CASES: &[Case] = &[
@@ -144,41 +147,41 @@ pub(super) const CASES: &[Case] = &[
     // C1: the log's second manifest is missing, or half written to a temporary file.
     case("c1=die-before@1", Dies, Any)
         .from(Long)
-        .leaving(Left::HalfManifest),
+        .leaving(Leftovers::HalfManifest),
     case("c1=die-after@1", Dies, Any)
         .from(Long)
-        .leaving(Left::StaleHead),
+        .leaving(Leftovers::StaleHead),
     case("c1=error-before@1", Unnoticed, NoneApplied)
         .from(Long)
-        .leaving(Left::HalfManifest),
+        .leaving(Leftovers::HalfManifest),
     case("c1=error-after@1", Unnoticed, NoneApplied)
         .from(Long)
-        .leaving(Left::StaleHead),
+        .leaving(Leftovers::StaleHead),
     case("c1=hang-before@1", HangsBehind, NoneApplied)
         .from(Long)
-        .leaving(Left::HalfManifest),
+        .leaving(Leftovers::HalfManifest),
     case("c1=hang-after@1", HangsBehind, NoneApplied)
         .from(Long)
-        .leaving(Left::StaleHead),
+        .leaving(Leftovers::StaleHead),
     // C2: the manifest exists; one or both of its advisory copies are stale.
     case("c2=die-before@1", Dies, Any)
         .from(Long)
-        .leaving(Left::StaleHead),
+        .leaving(Leftovers::StaleHead),
     case("c2=die-after@1", Dies, Any)
         .from(Long)
-        .leaving(Left::StaleHint),
+        .leaving(Leftovers::StaleHint),
     case("c2=error-before@1", Unnoticed, NoneApplied)
         .from(Long)
-        .leaving(Left::StaleHead),
+        .leaving(Leftovers::StaleHead),
     case("c2=error-after@1", Unnoticed, NoneApplied)
         .from(Long)
-        .leaving(Left::StaleHint),
+        .leaving(Leftovers::StaleHint),
     case("c2=hang-before@1", HangsBehind, NoneApplied)
         .from(Long)
-        .leaving(Left::StaleHead),
+        .leaving(Leftovers::StaleHead),
     case("c2=hang-after@1", HangsBehind, NoneApplied)
         .from(Long)
-        .leaving(Left::StaleHint),
+        .leaving(Leftovers::StaleHint),
     // F1: no claim, or an abandoned one, which the next flusher aborts.
     flushing("f1=die-before@2", Dies, Any),
     flushing("f1=die-after@2", Dies, Any),
@@ -250,9 +253,9 @@ pub(super) const CASES: &[Case] = &[
     case("n1=hang-before@1", Hangs, NoneApplied).from(Nothing),
     case("n1=hang-after@1", Hangs, NoneApplied).from(Nothing),
     // L1: a local directory. A file not yet linked, or a link that a power loss may undo.
-    case("l1=die-before@20", Dies, NoneApplied).leaving(Left::NamelessFile),
-    case("l1=die-after@20", Dies, SomeApplied).leaving(Left::NamelessFile),
-    case("l1=die-after@20", Dies, NoneApplied).leaving(Left::WithoutNewestEntry),
+    case("l1=die-before@20", Dies, NoneApplied).leaving(Leftovers::NamelessFile),
+    case("l1=die-after@20", Dies, SomeApplied).leaving(Leftovers::NamelessFile),
+    case("l1=die-after@20", Dies, NoneApplied).leaving(Leftovers::WithoutNewestEntry),
     case("l1=error-before@20", Unnoticed, NoneApplied),
     case("l1=error-before@20+", UnknownForGood, NoneApplied),
     case("l1=error-after@20", Unnoticed, NoneApplied),

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use super::stage::{Before, NAMESPACE, Stages, named, newest_slot};
+use super::stage::{InitialState, NAMESPACE, Stages, named, newest_slot};
 use crate::client::{Client, Values, upsert_body};
 use crate::journal::Journal;
 use crate::kills::audit;
@@ -34,7 +34,7 @@ fn flip(bytes: &[u8], at: usize) -> Vec<u8> {
 #[test]
 fn torn_slot_is_named_and_never_skipped() {
     let stages = Stages::set_bare();
-    let mut stage = stages.copy(Before::Small);
+    let mut stage = stages.copy(InitialState::Small);
     let ids: Vec<u64> = stage.journals.iter().flat_map(Journal::ids).collect();
     let slots = named(&stage.data(), "/wal/");
     let places = [newest_slot(&stage.data()), slots[slots.len() / 2].clone()];

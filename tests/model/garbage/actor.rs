@@ -6,8 +6,8 @@ use std::sync::Arc;
 use elacsym::lsm::{DeletionUpdate, Segment, SegmentId};
 use elacsym::types::WalSeq;
 
-use super::files::{Gone, Key, Row};
-use super::world::Held;
+use super::files::{DeletionMask, Key, Row};
+use super::world::HashedState;
 
 /// An operation in an actor's script.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -42,7 +42,7 @@ pub struct Input {
     pub segment: SegmentId,
     /// The known generation of the segment's deletions, and the deleted rows.
     pub generation: u32,
-    pub gone: Gone,
+    pub gone: DeletionMask,
     pub rows: Arc<[Row]>,
 }
 
@@ -91,11 +91,17 @@ pub enum Work {
     /// The manifest of the state of this sequence is written.
     Pinning(WalSeq),
     /// The collector has read the newest state.
-    Fresh(Held),
+    Fresh(HashedState),
     /// Has determined the deletion candidates for this state.
-    Candidates { of: Held, keys: BTreeSet<Key> },
+    Candidates {
+        of: HashedState,
+        keys: BTreeSet<Key>,
+    },
     /// Has written the manifest of that state.
-    Written { of: Held, keys: BTreeSet<Key> },
+    Written {
+        of: HashedState,
+        keys: BTreeSet<Key>,
+    },
     /// Has listed the manifests.
     Listed {
         keys: BTreeSet<Key>,
@@ -115,12 +121,12 @@ pub enum Work {
 pub struct Actor {
     pub script: Arc<[Op]>,
     pub at: usize,
-    pub state: Held,
+    pub state: HashedState,
     pub work: Work,
 }
 
 impl Actor {
-    pub fn new(script: &[Op], state: Held) -> Self {
+    pub fn new(script: &[Op], state: HashedState) -> Self {
         Self {
             script: script.into(),
             at: 0,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use elacsym::error::Result;
 use elacsym::lsm::entry::{ClaimKind, Id16};
 use elacsym::lsm::state::PinState;
-use elacsym::lsm::{Applied, Entry, MergeInput, Segment, SegmentId, SlotHeader, State};
+use elacsym::lsm::{ApplyOutcome, Entry, MergeInput, Segment, SegmentId, SlotHeader, State};
 use elacsym::types::WalSeq;
 
 use super::scenario::Mutation;
@@ -15,7 +15,7 @@ pub fn apply(
     header: &SlotHeader,
     entry: &Entry,
     mutation: Option<Mutation>,
-) -> Result<Applied> {
+) -> Result<ApplyOutcome> {
     let forced = match (mutation, entry) {
         (Some(Mutation::StaleGeneration), Entry::Compact { claim, .. }) => {
             state.merging.contains_key(claim)
@@ -39,7 +39,7 @@ pub fn apply(
             // Use a kind with no rules about inputs: the real rules allow each segment in only one merge.
             pass(state, header)?;
             state.claims.insert(header.seq, ClaimKind::Write);
-            Ok(Applied::Effective)
+            Ok(ApplyOutcome::Effective)
         }
         (
             _,
@@ -51,25 +51,25 @@ pub fn apply(
         ) if forced => {
             pass(state, header)?;
             force(state, *claim, inputs, outputs);
-            Ok(Applied::Effective)
+            Ok(ApplyOutcome::Effective)
         }
         (Some(Mutation::RetainedAgain), Entry::Truncate { retained, .. }) => {
             pass(state, header)?;
             state.retained = retained.iter().copied().collect();
-            Ok(Applied::Effective)
+            Ok(ApplyOutcome::Effective)
         }
         (Some(Mutation::PinOfTheGone), Entry::Pin { id, at, owner }) => {
             pass(state, header)?;
             let (at, owner) = (*at, owner.clone());
             state.pins.insert(*id, PinState { at, owner });
-            Ok(Applied::Effective)
+            Ok(ApplyOutcome::Effective)
         }
         _ => state.apply(header, entry),
     }
 }
 
 /// Consumes a slot with no effect.
-fn pass(state: &mut State, header: &SlotHeader) -> Result<Applied> {
+fn pass(state: &mut State, header: &SlotHeader) -> Result<ApplyOutcome> {
     let nobody = Entry::Unpin {
         id: Id16(u128::MAX),
     };
@@ -83,7 +83,7 @@ fn revive(
     entry: &Entry,
     (claim, kind): (WalSeq, ClaimKind),
     inputs: Vec<SegmentId>,
-) -> Result<Applied> {
+) -> Result<ApplyOutcome> {
     let free = |id: &SegmentId| state.segment(*id).is_some() && !state.is_merging(*id);
     if state.claims.contains_key(&claim) || !inputs.iter().all(free) {
         return state.apply(header, entry);
@@ -94,11 +94,11 @@ fn revive(
         trial.merging.insert(claim, inputs);
     }
     match trial.apply(header, entry)? {
-        Applied::Effective => {
+        ApplyOutcome::Effective => {
             *state = trial;
-            Ok(Applied::Effective)
+            Ok(ApplyOutcome::Effective)
         }
-        Applied::NoOp(_) => state.apply(header, entry),
+        ApplyOutcome::NoOp(_) => state.apply(header, entry),
     }
 }
 

@@ -110,7 +110,7 @@ impl System {
                         told.is_some_and(|told| at < *told) && !pinned
                     }
                     Some(Mutation::ManifestUntold) => !retained && !pinned,
-                    _ => state.has_given_up(at),
+                    _ => state.has_released(at),
                 }
         };
         listed.iter().copied().filter(goes).collect()

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use elacsym::lsm::{BitmapPlace, Deletions, Segment, SegmentId};
+use elacsym::lsm::{BitmapLocation, Deletions, Segment, SegmentId};
 use elacsym::types::{Bound, FooterRef, ObjectRef, Stats, WalSeq};
 
 /// A document's id, and the sequence that wrote it.
 pub type Row = (u8, u8);
 
 /// Row numbers of a segment, one bit each.
-pub type Gone = u16;
+pub type DeletionMask = u16;
 
 /// The kind of an object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -36,7 +36,7 @@ pub struct Key {
 pub enum Content {
     Rows(Arc<[Row]>),
     Index,
-    Gone(Gone),
+    Gone(DeletionMask),
 }
 
 pub type Objects = BTreeMap<Key, Content>;
@@ -102,33 +102,36 @@ pub fn read<'a>(objects: &'a Objects, named: &ObjectRef) -> Result<&'a Content, 
 /// Every object that a segment references.
 pub fn named_by(segment: &Segment) -> impl Iterator<Item = Key> + use<> {
     let stored = match &segment.deletions.bitmap {
-        BitmapPlace::Stored(object) => Key::of(&object.path),
-        BitmapPlace::Empty | BitmapPlace::Inline(_) => None,
+        BitmapLocation::Stored(object) => Key::of(&object.path),
+        BitmapLocation::Empty | BitmapLocation::Inline(_) => None,
     };
     let files = [Key::of(&segment.parquet.path), Key::of(&segment.index.path)];
     files.into_iter().flatten().chain(stored)
 }
 
 /// The rows of a segment and its deletion mask.
-pub fn rows_of(objects: &Objects, segment: &Segment) -> Result<(Arc<[Row]>, Gone), &'static str> {
+pub fn rows_of(
+    objects: &Objects,
+    segment: &Segment,
+) -> Result<(Arc<[Row]>, DeletionMask), &'static str> {
     read(objects, &segment.index)?;
     let Content::Rows(rows) = read(objects, &segment.parquet)? else {
         return Err("S4 an object of a root has another content");
     };
     let gone = match &segment.deletions.bitmap {
-        BitmapPlace::Stored(object) => match read(objects, object)? {
+        BitmapLocation::Stored(object) => match read(objects, object)? {
             Content::Gone(gone) => *gone,
             Content::Rows(_) | Content::Index => {
                 return Err("S4 an object of a root has another content");
             }
         },
-        BitmapPlace::Empty | BitmapPlace::Inline(_) => 0,
+        BitmapLocation::Empty | BitmapLocation::Inline(_) => 0,
     };
     Ok((Arc::clone(rows), gone))
 }
 
 /// The rows whose bit is not set.
-pub fn live(rows: &[Row], gone: Gone) -> impl Iterator<Item = Row> {
+pub fn live(rows: &[Row], gone: DeletionMask) -> impl Iterator<Item = Row> {
     let at = move |at: &usize| gone & (1 << at) == 0;
     (0..rows.len()).filter(at).map(|at| rows[at])
 }

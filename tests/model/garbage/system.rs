@@ -1,7 +1,7 @@
 //! Actions of the model, and their effect on the world.
 
 use elacsym::lsm::entry::Id16;
-use elacsym::lsm::{Applied, Entry};
+use elacsym::lsm::{ApplyOutcome, Entry};
 use elacsym::types::WalSeq;
 use stateright::{Model, Property};
 
@@ -202,7 +202,7 @@ impl System {
         actor: &mut Actor,
         entry: &Entry,
         dies: bool,
-    ) -> Option<Applied> {
+    ) -> Option<ApplyOutcome> {
         if !dies {
             return Some(world.append_for(actor, entry, self.mutation));
         }

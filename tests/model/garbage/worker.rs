@@ -6,14 +6,14 @@ use std::sync::Arc;
 
 use elacsym::lsm::entry::ClaimKind;
 use elacsym::lsm::{
-    Applied, BitmapPlace, DeletionUpdate, Deletions, Entry, IndexUpdate, MergeInput, Policy,
-    Segment, SegmentId, State, pick,
+    ApplyOutcome, BitmapLocation, DeletionUpdate, Deletions, Entry, IndexUpdate, MergeInput,
+    Policy, Segment, SegmentId, State, pick,
 };
 use elacsym::types::WalSeq;
 
 use super::actor::{Actor, Input, Work};
 use super::files::{
-    Content, File, Gone, Key, Row, live, reference, rows_of, segment as segment_of,
+    Content, DeletionMask, File, Key, Row, live, reference, rows_of, segment as segment_of,
 };
 use super::scenario::Mutation;
 use super::system::System;
@@ -78,7 +78,7 @@ impl System {
                     return;
                 };
                 let stands = actor.state.claims.contains_key(&claim);
-                let again = applied != Applied::Effective && stands && attempt < TRIES_MAX;
+                let again = applied != ApplyOutcome::Effective && stands && attempt < TRIES_MAX;
                 if !again || actor.state.flushed_seq != base {
                     return actor.finish();
                 }
@@ -122,7 +122,7 @@ impl System {
         dies: bool,
     ) {
         let entry = Entry::Claim { claim, inputs };
-        if self.commit(world, actor, &entry, dies) == Some(Applied::Effective) {
+        if self.commit(world, actor, &entry, dies) == Some(ApplyOutcome::Effective) {
             actor.work = Work::Claimed(actor.state.seq);
         } else if !dies {
             actor.finish();
@@ -171,17 +171,24 @@ impl System {
         }
         // Within an attempt, each segment gets its own number.
         let numbered = (attempt * NAMES_OF_ATTEMPT..).zip(changed);
-        let update = |(n, (segment, base, now)): (u32, (SegmentId, u32, Gone))| DeletionUpdate {
-            segment,
-            base,
-            rows: u64::from(now.count_ones()),
-            bitmap: self.place(world, claim, n, now),
-        };
+        let update =
+            |(n, (segment, base, now)): (u32, (SegmentId, u32, DeletionMask))| DeletionUpdate {
+                segment,
+                base,
+                rows: u64::from(now.count_ones()),
+                bitmap: self.place(world, claim, n, now),
+            };
         Some(numbered.map(update).collect())
     }
 
     /// Uploads a bitmap under a name that was never used.
-    fn place(&self, world: &mut World, claim: WalSeq, n: u32, gone: Gone) -> BitmapPlace {
+    fn place(
+        &self,
+        world: &mut World,
+        claim: WalSeq,
+        n: u32,
+        gone: DeletionMask,
+    ) -> BitmapLocation {
         let n = if self.is(Mutation::DeletionsRewritten) {
             n % NAMES_OF_ATTEMPT
         } else {
@@ -197,7 +204,7 @@ impl System {
         if !world.put(key, content.clone()) && !self.is(Mutation::DeletionsRewritten) {
             world.fail("S12 a name is written with two contents");
         }
-        BitmapPlace::Stored(reference(key, &content))
+        BitmapLocation::Stored(reference(key, &content))
     }
 
     pub fn merge(&self, world: &mut World, actor: &mut Actor, dies: bool) {
@@ -246,7 +253,7 @@ impl System {
                     return;
                 };
                 let stands = actor.state.claims.contains_key(&claim);
-                if applied == Applied::Effective || !stands || attempt >= TRIES_MAX {
+                if applied == ApplyOutcome::Effective || !stands || attempt >= TRIES_MAX {
                     return actor.finish();
                 }
                 actor.work = Work::Merged {
@@ -329,7 +336,7 @@ impl System {
         world: &mut World,
         claim: WalSeq,
         rows: &Arc<[Row]>,
-        died: Gone,
+        died: DeletionMask,
         attempt: u32,
     ) -> Option<Segment> {
         if died.count_ones() as usize == rows.len() {
@@ -423,7 +430,7 @@ fn index_key(claim: WalSeq) -> Key {
 }
 
 /// The mask of rows that satisfy `holds`.
-fn bits(rows: &[Row], holds: impl Fn(Row) -> bool) -> Gone {
+fn bits(rows: &[Row], holds: impl Fn(Row) -> bool) -> DeletionMask {
     let rows = rows.iter().enumerate().filter(|(_, row)| holds(**row));
     rows.fold(0, |all, (at, _)| all | (1 << at))
 }

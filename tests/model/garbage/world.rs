@@ -5,7 +5,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::Deref;
 use std::sync::Arc;
 
-use elacsym::lsm::{Applied, Entry, SlotHeader, State};
+use elacsym::lsm::{ApplyOutcome, Entry, SlotHeader, State};
 use elacsym::types::{Nonce, Timestamp, WalSeq};
 
 use super::actor::Actor;
@@ -15,12 +15,12 @@ use super::scenario::Mutation;
 
 /// A state with its fingerprint: worlds hold the same few states over and over.
 #[derive(Debug, Clone)]
-pub struct Held {
+pub struct HashedState {
     state: Arc<State>,
     print: u64,
 }
 
-impl Held {
+impl HashedState {
     pub fn new(state: State) -> Self {
         let mut hasher = DefaultHasher::new();
         state.hash(&mut hasher);
@@ -36,7 +36,7 @@ impl Held {
     }
 }
 
-impl Deref for Held {
+impl Deref for HashedState {
     type Target = State;
 
     fn deref(&self) -> &State {
@@ -44,19 +44,19 @@ impl Deref for Held {
     }
 }
 
-impl Hash for Held {
+impl Hash for HashedState {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.print.hash(state);
     }
 }
 
-impl PartialEq for Held {
+impl PartialEq for HashedState {
     fn eq(&self, other: &Self) -> bool {
         self.print == other.print
     }
 }
 
-impl Eq for Held {}
+impl Eq for HashedState {}
 
 /// The log. Entries before the newest state matter only to actors that hold an older one.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -105,9 +105,9 @@ pub struct Write {
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct World {
     pub objects: Objects,
-    pub manifests: BTreeMap<u64, Held>,
+    pub manifests: BTreeMap<u64, HashedState>,
     pub flights: Vec<Flight>,
-    pub newest: Held,
+    pub newest: HashedState,
     pub log: Log,
     pub writes: Arc<[Write]>,
     pub actors: Vec<Actor>,
@@ -126,7 +126,7 @@ impl World {
             objects: Objects::new(),
             manifests: BTreeMap::new(),
             flights: Vec::new(),
-            newest: Held::new(initial),
+            newest: HashedState::new(initial),
             log: Log(Vec::new()),
             writes: Arc::new([]),
             actors: Vec::new(),
@@ -142,7 +142,7 @@ impl World {
     }
 
     /// Appends an entry as the next slot.
-    pub fn append(&mut self, entry: &Entry, mutation: Option<Mutation>) -> Applied {
+    pub fn append(&mut self, entry: &Entry, mutation: Option<Mutation>) -> ApplyOutcome {
         let mut state = self.newest.copy();
         let header = SlotHeader {
             seq: state.seq.next(),
@@ -154,13 +154,13 @@ impl World {
         };
         let Ok(applied) = broken::apply(&mut state, &header, entry, mutation) else {
             self.fail("S2 an entry breaks a rule of the state");
-            return Applied::NoOp("it breaks a rule");
+            return ApplyOutcome::NoOp("it breaks a rule");
         };
-        if applied == Applied::Effective {
+        if applied == ApplyOutcome::Effective {
             self.follow_claims(entry);
         }
         self.log.0.push((header, entry.clone()));
-        self.newest = Held::new(state);
+        self.newest = HashedState::new(state);
         applied
     }
 
@@ -170,7 +170,7 @@ impl World {
         actor: &mut Actor,
         entry: &Entry,
         mutation: Option<Mutation>,
-    ) -> Applied {
+    ) -> ApplyOutcome {
         let applied = self.append(entry, mutation);
         self.catch_up(actor, mutation);
         applied
@@ -214,7 +214,7 @@ impl World {
         *self.objects.entry(key).or_insert_with(|| content.clone()) == content
     }
 
-    pub fn put_manifest(&mut self, state: &Held) {
+    pub fn put_manifest(&mut self, state: &HashedState) {
         let seq = state.seq.0;
         if let Some(there) = self.manifests.get(&seq) {
             if there != state {

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use elacsym::lsm::entry::{Id16, WriteEntry};
 use elacsym::lsm::naming::{self, Step};
-use elacsym::lsm::state::Life;
+use elacsym::lsm::state::Lifecycle;
 use elacsym::lsm::{Entry, State};
 
 use super::scenario::Mutation;
-use super::world::{GRACE, PURGED_MAX, Says, World};
+use super::world::{GRACE, PURGED_MAX, RecordKind, World};
 
 /// A client request or a background operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -172,9 +172,9 @@ impl Server {
             }
             Phase::Freeing { ns, next, ends, .. } => {
                 if !is(Mutation::RecordAskedLate) {
-                    world.put_record(next, (Says::Dropped, ns));
+                    world.put_record(next, (RecordKind::Dropped, ns));
                 } else if world.means(ns) {
-                    world.put_record(world.newest_record().0 + 1, (Says::Dropped, ns));
+                    world.put_record(world.newest_record().0 + 1, (RecordKind::Dropped, ns));
                 }
                 self.end_phase(ends);
             }
@@ -182,7 +182,7 @@ impl Server {
                 self.revive(world, (ns, record), ends, mutation)
             }
             Phase::Creating { ns, next } => {
-                if world.put_record(next, (Says::Created, ns)) {
+                if world.put_record(next, (RecordKind::Created, ns)) {
                     let state = Arc::clone(&world.logs[ns]);
                     self.open = Some(Handle {
                         ns,
@@ -198,17 +198,17 @@ impl Server {
             Phase::Restoring { ns, next } => {
                 let state = &world.logs[ns];
                 match state.life {
-                    Life::Reaped => self.finish(),
-                    Life::Live => self.phase = Phase::Ready,
-                    Life::Dropped if is(Mutation::LogRevivedFirst) => {
+                    Lifecycle::Reaped => self.finish(),
+                    Lifecycle::Live => self.phase = Phase::Ready,
+                    Lifecycle::Dropped if is(Mutation::LogRevivedFirst) => {
                         world.append(ns, &Entry::Undrop { record: None });
                         self.phase = Phase::Taking { ns, next };
                     }
-                    Life::Dropped => self.phase = Phase::Taking { ns, next },
+                    Lifecycle::Dropped => self.phase = Phase::Taking { ns, next },
                 }
             }
             Phase::Taking { ns, next } => {
-                self.phase = match world.put_record(next, (Says::Restored, ns)) {
+                self.phase = match world.put_record(next, (RecordKind::Restored, ns)) {
                     true => Phase::Reviving {
                         ns,
                         record: next,
@@ -228,7 +228,7 @@ impl Server {
                 self.finish();
             }
             Phase::Unmarked { ns, since } => {
-                if world.logs[ns].life != Life::Live {
+                if world.logs[ns].life != Lifecycle::Live {
                     world.marks.insert((since, ns));
                 }
                 self.finish();
@@ -258,7 +258,7 @@ impl Server {
             (_, Some(mut open)) => {
                 // A strong read of the log; a write commits after the newest state, here in the same step.
                 open.state = Arc::clone(&world.logs[open.ns]);
-                if open.state.life != Life::Live {
+                if open.state.life != Lifecycle::Live {
                     return;
                 }
                 match op {
@@ -287,8 +287,8 @@ impl Server {
         let (record, says) = world.newest_record();
         let next = record + 1;
         match (says, op) {
-            (Some((says @ (Says::Created | Says::Restored), ns)), _) => {
-                let restores = says == Says::Restored;
+            (Some((says @ (RecordKind::Created | RecordKind::Restored), ns)), _) => {
+                let restores = says == RecordKind::Restored;
                 self.phase = Phase::Named {
                     ns,
                     record,
@@ -299,7 +299,9 @@ impl Server {
                 let ns = world.begin_log();
                 self.phase = Phase::Creating { ns, next };
             }
-            (Some((Says::Dropped, ns)), Op::Undelete) => self.phase = Phase::Restoring { ns, next },
+            (Some((RecordKind::Dropped, ns)), Op::Undelete) => {
+                self.phase = Phase::Restoring { ns, next }
+            }
             // Not found.
             _ => self.finish(),
         }
@@ -308,7 +310,7 @@ impl Server {
     fn drop_log(&mut self, world: &mut World, purge: bool) {
         let Some(open) = self.open.take() else { return };
         let state = Arc::clone(&world.logs[open.ns]);
-        if state.life != Life::Live {
+        if state.life != Lifecycle::Live {
             return;
         }
         world.append(open.ns, &Entry::Drop { batch: Id16(9) });
@@ -332,11 +334,11 @@ impl Server {
         let state = Arc::clone(&world.logs[ns]);
         let again = mutation == Some(Mutation::RevivedTwice);
         match state.life {
-            Life::Dropped if again => {
+            Lifecycle::Dropped if again => {
                 world.append(ns, &Entry::Undrop { record: None });
                 self.end_phase(ends);
             }
-            Life::Dropped if state.restored_by() < record => {
+            Lifecycle::Dropped if state.restored_by() < record => {
                 world.append(
                     ns,
                     &Entry::Undrop {
@@ -346,7 +348,7 @@ impl Server {
                 self.end_phase(ends);
             }
             // The reaper was faster: the name is free again.
-            Life::Reaped if state.restored_by() < record => {
+            Lifecycle::Reaped if state.restored_by() < record => {
                 self.phase = Phase::Freeing {
                     ns,
                     next: record + 1,
@@ -355,7 +357,7 @@ impl Server {
                     ends,
                 };
             }
-            Life::Live | Life::Dropped | Life::Reaped => self.end_phase(ends),
+            Lifecycle::Live | Lifecycle::Dropped | Lifecycle::Reaped => self.end_phase(ends),
         }
     }
 
@@ -371,26 +373,26 @@ impl Server {
         let is_old =
             is_purge && since != purged(&state) && mutation != Some(Mutation::OldMarksCount);
         match state.life {
-            Life::Reaped => {
+            Lifecycle::Reaped => {
                 world.marks.remove(&(since, ns));
                 self.finish();
             }
-            Life::Dropped if is_old => {
+            Lifecycle::Dropped if is_old => {
                 world.marks.remove(&(since, ns));
                 self.finish();
             }
-            Life::Live if state.restored.is_some() || world.means(ns) => {
+            Lifecycle::Live if state.restored.is_some() || world.means(ns) => {
                 world.marks.remove(&(since, ns));
                 self.phase = Phase::Unmarked { ns, since };
             }
-            Life::Live => {
+            Lifecycle::Live => {
                 let entry = Entry::Drop { batch: Id16(8) };
                 world.commit(ns, &state, &entry);
                 self.finish();
             }
-            Life::Dropped if world.means(ns) => {
+            Lifecycle::Dropped if world.means(ns) => {
                 let (record, says) = world.newest_record();
-                let restores = matches!(says, Some((Says::Restored, _)));
+                let restores = matches!(says, Some((RecordKind::Restored, _)));
                 // Opening the name completes the missing step; the mark is then rechecked.
                 self.phase = Phase::Named {
                     ns,
@@ -399,8 +401,10 @@ impl Server {
                 };
             }
             // The mark may be from an earlier deletion; the grace runs from when the name was last freed.
-            Life::Dropped if !is_purge && !counts(world, (ns, &state), mutation) => self.finish(),
-            Life::Dropped => self.phase = Phase::Unnamed { ns, state },
+            Lifecycle::Dropped if !is_purge && !counts(world, (ns, &state), mutation) => {
+                self.finish()
+            }
+            Lifecycle::Dropped => self.phase = Phase::Unnamed { ns, state },
         }
     }
 }

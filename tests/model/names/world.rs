@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use elacsym::lsm::entry::SlotHeader;
-use elacsym::lsm::state::Life;
-use elacsym::lsm::{Applied, Entry, Rotation, State};
+use elacsym::lsm::state::Lifecycle;
+use elacsym::lsm::{ApplyOutcome, Entry, Rotation, State};
 use elacsym::types::{Nonce, Timestamp};
 
 use super::server::Server;
@@ -17,14 +17,14 @@ pub const PURGED_MAX: u8 = 20;
 
 /// The kind of a name record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Says {
+pub enum RecordKind {
     Created,
     Restored,
     Dropped,
 }
 
 /// A record of the name.
-pub type Record = (Says, usize);
+pub type Record = (RecordKind, usize);
 
 /// Faults that may still happen.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -63,7 +63,7 @@ impl World {
             violation: None,
         };
         let first = world.begin_log();
-        world.put_record(1, (Says::Created, first));
+        world.put_record(1, (RecordKind::Created, first));
         world
     }
 
@@ -86,7 +86,7 @@ impl World {
     }
 
     /// Appends to a log unconditionally.
-    pub fn append(&mut self, ns: usize, entry: &Entry) -> Applied {
+    pub fn append(&mut self, ns: usize, entry: &Entry) -> ApplyOutcome {
         let mut state = State::clone(&self.logs[ns]);
         let header = SlotHeader {
             seq: state.seq.next(),
@@ -98,7 +98,7 @@ impl World {
         };
         let applied = state.apply(&header, entry);
         let applied = applied.expect("the next slot follows the log");
-        if applied == Applied::Effective {
+        if applied == ApplyOutcome::Effective {
             match entry {
                 Entry::Reap => self.check_reap(ns),
                 Entry::Undrop { .. } => self.deleted_at[ns] = None,
@@ -133,7 +133,7 @@ impl World {
     }
 
     pub fn means(&self, ns: usize) -> bool {
-        matches!(self.records.last(), Some((Says::Created | Says::Restored, live)) if *live == ns)
+        matches!(self.records.last(), Some((RecordKind::Created | RecordKind::Restored, live)) if *live == ns)
     }
 
     /// Records that a namespace served a read or acknowledged a write.
@@ -153,7 +153,7 @@ impl World {
     pub fn check_end(&mut self) {
         let is_left = |ns: usize| {
             let marked = self.marks.iter().any(|(_, of)| *of == ns);
-            !self.means(ns) && self.logs[ns].life != Life::Reaped && !marked
+            !self.means(ns) && self.logs[ns].life != Lifecycle::Reaped && !marked
         };
         if (0..self.logs.len()).any(is_left) {
             self.fail("N3 nothing tells the reaper of a namespace that its name does not mean");
@@ -161,7 +161,7 @@ impl World {
         if self
             .records
             .last()
-            .is_some_and(|(_, ns)| self.means(*ns) && self.logs[*ns].life != Life::Live)
+            .is_some_and(|(_, ns)| self.means(*ns) && self.logs[*ns].life != Lifecycle::Live)
         {
             self.fail("N4 an operation ended and left the name half done");
         }

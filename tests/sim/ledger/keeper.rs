@@ -10,12 +10,12 @@ use elacsym::types::filter::CompareOp;
 use elacsym::types::settings::SettingsChange;
 
 use super::model::{
-    self, COUNTER, Content, DOCUMENTS, Done, Operand, Patch, Refused, Request, Test,
+    self, COUNTER, Content, DOCUMENTS, Operand, Patch, RefusalReason, Request, RequestOutcome, Test,
 };
-use super::replay::{Event, Heard, Refusal};
+use super::replay::{Event, Observation, Refusal};
 use super::shape::{batch_of, content_of, done_of};
 use super::{Ledger, UNKNOWN_MAX, name};
-use crate::client::{Client, Silence};
+use crate::client::{CallError, Client};
 use crate::random::Random;
 use crate::shape;
 
@@ -131,7 +131,7 @@ impl Keeper {
         let mut tries = 0;
         loop {
             heard = self.send(&request, key).await;
-            lost |= matches!(heard, Err(Silence::Lost));
+            lost |= matches!(heard, Err(CallError::Lost));
             tries += 1;
             // A settings change has no idempotency key, so every attempt may be applied.
             if !lost
@@ -160,25 +160,25 @@ impl Keeper {
                 if done.remaining {
                     client.world.count("partial write");
                 }
-                Heard::Done { seq, done }
+                Observation::Done { seq, done }
             }
             Err(_) if lost => {
                 client.world.count("ledger write of unknown outcome");
-                Heard::Nothing
+                Observation::Nothing
             }
-            Err(Silence::Said(code)) => {
+            Err(CallError::Said(code)) => {
                 client.world.count(match code {
                     "namespace_read_only" => "refused as read-only",
                     _ => "refused as too much",
                 });
                 let refused = match code {
-                    "namespace_read_only" => Refused::ReadOnly,
-                    _ => Refused::TooMuch,
+                    "namespace_read_only" => RefusalReason::ReadOnly,
+                    _ => RefusalReason::TooMuch,
                 };
                 self.ledger.add_refusal(refusal(refused));
                 return;
             }
-            Err(Silence::NotFound) => {
+            Err(CallError::NotFound) => {
                 client
                     .world
                     .alarm(format!("{} finds no ledger", client.label));
@@ -189,7 +189,7 @@ impl Keeper {
         self.ledger.add(Event {
             by: self.client.label.clone(),
             sent,
-            answered: if heard == Heard::Nothing {
+            answered: if heard == Observation::Nothing {
                 u64::MAX
             } else {
                 answered
@@ -203,7 +203,7 @@ impl Keeper {
         &self,
         request: &Request,
         key: Option<IdempotencyKey>,
-    ) -> std::result::Result<(WalSeq, Done), Silence> {
+    ) -> std::result::Result<(WalSeq, RequestOutcome), CallError> {
         if let Some(read_only) = request.read_only {
             let change = SettingsChange {
                 read_only: Some(read_only),
@@ -211,7 +211,7 @@ impl Keeper {
             };
             let ask = async move |engine: Engine| engine.configure(&name(), change).await;
             let heard = self.client.call(ask).await;
-            return heard.map(|seq| (seq, Done::default()));
+            return heard.map(|seq| (seq, RequestOutcome::default()));
         }
         let batch = batch_of(request);
         let ask = async move |engine: Engine| engine.write(&name(), batch, key).await;
@@ -238,7 +238,7 @@ impl Keeper {
         let heard = client.call(ask).await;
         let Ok(reply) = heard else {
             let answered = client.note(format_args!("heard {heard:?}"));
-            if matches!(heard, Err(Silence::NotFound)) {
+            if matches!(heard, Err(CallError::NotFound)) {
                 client
                     .world
                     .alarm(format!("at {answered} there is no ledger"));
@@ -262,7 +262,7 @@ impl Keeper {
             sent,
             answered,
             request: None,
-            heard: Heard::Read {
+            heard: Observation::Read {
                 seq,
                 content: content.clone(),
                 strong: consistency == Consistency::Strong,

@@ -20,7 +20,7 @@ use crate::fleet::Fleet;
 use crate::world::World;
 use keeper::Keeper;
 use model::{Content, Request};
-use replay::{Event, Heard, Refusal};
+use replay::{Event, Observation, Refusal};
 
 pub(crate) const NAME: &str = "ledger";
 
@@ -42,10 +42,10 @@ pub(crate) fn name() -> NamespaceName {
 
 /// The requests and responses of all ledger clients.
 #[derive(Debug, Default)]
-pub(crate) struct Ledger(Mutex<Book>);
+pub(crate) struct Ledger(Mutex<Observations>);
 
 #[derive(Debug, Default)]
-struct Book {
+struct Observations {
     events: Vec<Event>,
     refusals: Vec<Refusal>,
 }
@@ -61,7 +61,7 @@ impl Ledger {
 
     fn n_unknown(&self) -> usize {
         let book = self.0.lock();
-        let unknown = |event: &&Event| matches!(event.heard, Heard::Nothing);
+        let unknown = |event: &&Event| matches!(event.heard, Observation::Nothing);
         book.events.iter().filter(unknown).count()
     }
 
@@ -83,9 +83,11 @@ impl Ledger {
                 continue;
             }
             match &event.heard {
-                Heard::Done { done, .. } => surely += (done.n_upserted + done.n_patched) as i64,
-                Heard::Nothing => perhaps += 1,
-                Heard::Read { .. } => {}
+                Observation::Done { done, .. } => {
+                    surely += (done.n_upserted + done.n_patched) as i64
+                }
+                Observation::Nothing => perhaps += 1,
+                Observation::Read { .. } => {}
             }
         }
         (surely, perhaps)

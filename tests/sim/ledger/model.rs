@@ -70,7 +70,7 @@ pub(crate) struct Request {
 
 /// The outcome of a request.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Done {
+pub(crate) struct RequestOutcome {
     pub(crate) n_upserted: u64,
     pub(crate) n_patched: u64,
     pub(crate) n_deleted: u64,
@@ -79,7 +79,7 @@ pub(crate) struct Done {
     pub(crate) ids: Option<[Vec<u64>; 3]>,
 }
 
-impl Done {
+impl RequestOutcome {
     /// Whether the observed outcome matches this one.
     pub(crate) fn fits(&self, heard: &Self) -> bool {
         let counts = |done: &Self| {
@@ -103,7 +103,7 @@ pub(crate) struct State {
 
 /// The reason a request was rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Refused {
+pub(crate) enum RefusalReason {
     ReadOnly,
     TooMuch,
 }
@@ -159,14 +159,14 @@ impl Request {
     }
 
     /// Returns the new state and the outcome, or the reason for rejection.
-    pub(crate) fn of(&self, before: &State) -> Result<(State, Done), Refused> {
+    pub(crate) fn of(&self, before: &State) -> Result<(State, RequestOutcome), RefusalReason> {
         let mut state = before.clone();
         if let Some(read_only) = self.read_only {
             state.read_only = read_only;
-            return Ok((state, Done::default()));
+            return Ok((state, RequestOutcome::default()));
         }
         if state.read_only {
-            return Err(Refused::ReadOnly);
+            return Err(RefusalReason::ReadOnly);
         }
         let mut remaining = false;
         let mut deleted = Vec::new();
@@ -219,7 +219,7 @@ impl Request {
                 deleted.push(*id);
             }
         }
-        let done = Done {
+        let done = RequestOutcome {
             n_upserted: upserted.len() as u64,
             n_patched: patched.len() as u64,
             n_deleted: deleted.len() as u64,
@@ -242,10 +242,10 @@ fn matching(content: &Content, test: &Test) -> Vec<u64> {
 }
 
 /// Truncates `ids` to `most`; `true` if any were dropped.
-fn cut(ids: &mut Vec<u64>, most: usize, partial: bool) -> Result<bool, Refused> {
+fn cut(ids: &mut Vec<u64>, most: usize, partial: bool) -> Result<bool, RefusalReason> {
     let over = ids.len() > most;
     if over && !partial {
-        return Err(Refused::TooMuch);
+        return Err(RefusalReason::TooMuch);
     }
     ids.truncate(most);
     Ok(over)

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, HashSet};
 
 use elacsym::types::WalSeq;
 
-use super::model::{Content, Done, Refused, Request, State};
+use super::model::{Content, RefusalReason, Request, RequestOutcome, State};
 use crate::world::World;
 
 /// Search states visited before giving up.
@@ -15,9 +15,9 @@ const PLACES_MAX: usize = 400_000;
 
 /// The observed outcome of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Heard {
+pub(crate) enum Observation {
     /// The request was acknowledged.
-    Done { seq: WalSeq, done: Done },
+    Done { seq: WalSeq, done: RequestOutcome },
     /// A read showed this.
     Read {
         seq: WalSeq,
@@ -36,7 +36,7 @@ pub(crate) struct Event {
     pub(crate) sent: u64,
     pub(crate) answered: u64,
     pub(crate) request: Option<Request>,
-    pub(crate) heard: Heard,
+    pub(crate) heard: Observation,
 }
 
 /// A request rejected because of the namespace's state.
@@ -46,20 +46,20 @@ pub(crate) struct Refusal {
     pub(crate) sent: u64,
     pub(crate) answered: u64,
     pub(crate) request: Request,
-    pub(crate) refused: Refused,
+    pub(crate) refused: RefusalReason,
 }
 
 /// All observations at one sequence.
 #[derive(Debug, Default)]
 struct Level<'a> {
     seq: u64,
-    writes: Vec<(&'a Event, &'a Request, &'a Done)>,
+    writes: Vec<(&'a Event, &'a Request, &'a RequestOutcome)>,
     read: Option<(&'a Event, &'a Content)>,
     first_sent: u64,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-struct Place {
+struct SearchState {
     level: usize,
     taken: u32,
     happened: u32,
@@ -70,7 +70,7 @@ struct Search<'a> {
     levels: Vec<Level<'a>>,
     /// Requests of unknown outcome, each with the first level it can come before.
     unknown: Vec<(&'a Request, usize)>,
-    seen: HashSet<Place>,
+    seen: HashSet<SearchState>,
     /// The state after each level on the current search path.
     way: Vec<State>,
     deepest: (usize, String),
@@ -96,7 +96,7 @@ pub(crate) fn violations(world: &World, events: &[Event], refusals: &[Refusal]) 
     };
     world.count_many("replayed", search.levels.len() as u64);
     world.count_many("replayed without knowing", search.unknown.len() as u64);
-    let first = Place {
+    let first = SearchState {
         level: 0,
         taken: 0,
         happened: 0,
@@ -127,8 +127,8 @@ pub(crate) fn violations(world: &World, events: &[Event], refusals: &[Refusal]) 
 
 fn seq_of(event: &Event) -> Option<u64> {
     match &event.heard {
-        Heard::Done { seq, .. } | Heard::Read { seq, .. } => Some(seq.0),
-        Heard::Nothing => None,
+        Observation::Done { seq, .. } | Observation::Read { seq, .. } => Some(seq.0),
+        Observation::Nothing => None,
     }
 }
 
@@ -144,8 +144,8 @@ fn out_of_time(events: &[Event]) -> Vec<String> {
                 continue;
             }
             let holds = match (&first.heard, &second.heard) {
-                (_, Heard::Read { strong: false, .. }) => true,
-                (_, Heard::Read { .. }) => a <= b,
+                (_, Observation::Read { strong: false, .. }) => true,
+                (_, Observation::Read { .. }) => a <= b,
                 _ => a < b,
             };
             if !holds {
@@ -171,11 +171,11 @@ fn levels(events: &[Event]) -> Result<Vec<Level<'_>>, String> {
             ..Level::default()
         });
         match (&event.heard, &event.request) {
-            (Heard::Done { done, .. }, Some(request)) => {
+            (Observation::Done { done, .. }, Some(request)) => {
                 level.first_sent = level.first_sent.min(event.sent);
                 level.writes.push((event, request, done));
             }
-            (Heard::Read { content, .. }, _) => match level.read {
+            (Observation::Read { content, .. }, _) => match level.read {
                 Some((other, before)) if before != content => {
                     return Err(format!(
                         "the ledger has two states of sequence {seq}: {before:?} to {}, {content:?} to {}",
@@ -193,7 +193,7 @@ fn levels(events: &[Event]) -> Result<Vec<Level<'_>>, String> {
 fn unknown<'a>(events: &'a [Event], levels: &[Level<'a>]) -> Vec<(&'a Request, usize)> {
     let of = |event: &'a Event| {
         let request = event.request.as_ref()?;
-        if event.heard != Heard::Nothing {
+        if event.heard != Observation::Nothing {
             return None;
         }
         // After every level that was known before it was sent.
@@ -209,7 +209,7 @@ fn unknown<'a>(events: &'a [Event], levels: &[Level<'a>]) -> Vec<(&'a Request, u
 }
 
 impl Search<'_> {
-    fn go(&mut self, place: Place) -> bool {
+    fn go(&mut self, place: SearchState) -> bool {
         if self.seen.len() >= PLACES_MAX || self.seen.contains(&place) {
             return false;
         }
@@ -228,7 +228,7 @@ impl Search<'_> {
                 _ => {
                     self.way.truncate(place.level);
                     self.way.push(place.state.clone());
-                    let next = Place {
+                    let next = SearchState {
                         level: place.level + 1,
                         taken: 0,
                         ..place.clone()
@@ -242,7 +242,7 @@ impl Search<'_> {
         self.take_writes(&place) || self.take_unknown(&place)
     }
 
-    fn take_writes(&mut self, place: &Place) -> bool {
+    fn take_writes(&mut self, place: &SearchState) -> bool {
         for at in 0..self.levels[place.level].writes.len() {
             let bit = 1_u32 << at;
             if place.taken & bit != 0 {
@@ -251,7 +251,7 @@ impl Search<'_> {
             let (event, request, heard) = self.levels[place.level].writes[at];
             match request.of(&place.state) {
                 Ok((state, done)) if done.fits(heard) => {
-                    let next = Place {
+                    let next = SearchState {
                         taken: place.taken | bit,
                         state,
                         ..place.clone()
@@ -274,7 +274,7 @@ impl Search<'_> {
     }
 
     /// Tries applying a request of unknown outcome here.
-    fn take_unknown(&mut self, place: &Place) -> bool {
+    fn take_unknown(&mut self, place: &SearchState) -> bool {
         for at in 0..self.unknown.len() {
             let bit = 1_u32 << at;
             let (request, from) = self.unknown[at];
@@ -284,7 +284,7 @@ impl Search<'_> {
             if let Ok((state, _)) = request.of(&place.state)
                 && state != place.state
             {
-                let next = Place {
+                let next = SearchState {
                     happened: place.happened | bit,
                     state,
                     ..place.clone()
@@ -297,7 +297,7 @@ impl Search<'_> {
         false
     }
 
-    fn fail(&mut self, place: &Place, why: String) {
+    fn fail(&mut self, place: &SearchState, why: String) {
         if place.level >= self.deepest.0 {
             self.deepest = (place.level, why);
         }
@@ -337,7 +337,7 @@ mod tests {
         World::new(0, false)
     }
 
-    fn event(sent: u64, answered: u64, request: Option<Request>, heard: Heard) -> Event {
+    fn event(sent: u64, answered: u64, request: Option<Request>, heard: Observation) -> Event {
         Event {
             by: "a keeper".to_owned(),
             sent,
@@ -359,14 +359,14 @@ mod tests {
                 at * 10,
                 at * 10 + 1,
                 Some(request),
-                Heard::Done { seq, done },
+                Observation::Done { seq, done },
             ));
         }
         (events, state)
     }
 
     fn read(sent: u64, seq: u64, content: &Content) -> Event {
-        let heard = Heard::Read {
+        let heard = Observation::Read {
             seq: WalSeq(seq),
             content: content.clone(),
             strong: true,
@@ -387,7 +387,7 @@ mod tests {
             35,
             u64::MAX,
             Some(Request::count(3, true)),
-            Heard::Nothing,
+            Observation::Nothing,
         ));
         for content in [&state.content, &one_more.content] {
             let mut events = events.clone();
@@ -404,19 +404,24 @@ mod tests {
         let mut uncounted = state.content.clone();
         uncounted.insert(COUNTER, [("g", 1_000), ("n", 2)].into());
         let again = |at: u64, seq: u64| {
-            let done = Done {
+            let done = RequestOutcome {
                 n_patched: 1,
-                ..Done::default()
+                ..RequestOutcome::default()
             };
             let seq = WalSeq(seq);
             event(
                 at,
                 at + 1,
                 Some(Request::count(2, true)),
-                Heard::Done { seq, done },
+                Observation::Done { seq, done },
             )
         };
-        let unknown = event(45, u64::MAX, Some(Request::count(3, true)), Heard::Nothing);
+        let unknown = event(
+            45,
+            u64::MAX,
+            Some(Request::count(3, true)),
+            Observation::Nothing,
+        );
         let later = Request::count(3, true).of(&state).expect("not refused").0;
         for (what, more) in [
             ("a lost document", vec![read(50, 5, &lost)]),
@@ -447,7 +452,7 @@ mod tests {
             sent,
             answered,
             request: Request::count(1, true),
-            refused: Refused::ReadOnly,
+            refused: RefusalReason::ReadOnly,
         };
         for (sent, answered, founded) in [
             (12, 13, false),

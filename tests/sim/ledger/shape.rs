@@ -10,16 +10,16 @@ use elacsym::types::document::{
 use elacsym::types::filter::Filter;
 use elacsym::types::{DocId, Value};
 
-use super::model::{self, Content, Done, Operand, Request, Test};
+use super::model::{self, Content, Operand, Request, RequestOutcome, Test};
 
 /// A condition with a placeholder for the new document's value.
 #[derive(Debug)]
-struct Referring {
+struct ConditionTemplate {
     test: Test,
     names: Vec<String>,
 }
 
-impl Template for Referring {
+impl Template for ConditionTemplate {
     fn references(&self) -> &[String] {
         &self.names
     }
@@ -43,7 +43,7 @@ fn filter_of(test: &Test, new: &dyn Fn(&str) -> RawValue) -> Filter {
 fn condition_of(test: &Test) -> Condition {
     match test.operand {
         Operand::Is(_) => filter_of(test, &|_| RawValue::Null).into(),
-        Operand::New(name) => Condition::Referring(Arc::new(Referring {
+        Operand::New(name) => Condition::Referring(Arc::new(ConditionTemplate {
             test: *test,
             names: vec![name.to_owned()],
         })),
@@ -111,7 +111,7 @@ pub(super) fn batch_of(request: &Request) -> WriteBatch {
     }
 }
 
-pub(super) fn done_of(outcome: &WriteOutcome) -> Done {
+pub(super) fn done_of(outcome: &WriteOutcome) -> RequestOutcome {
     let numbers = |ids: &[DocId]| -> Vec<u64> {
         let number = |id: &DocId| match id {
             DocId::Uint(id) => *id,
@@ -125,7 +125,7 @@ pub(super) fn done_of(outcome: &WriteOutcome) -> Done {
         &outcome.deleted_ids,
     ];
     let told = ids.iter().any(|ids| !ids.is_empty());
-    Done {
+    RequestOutcome {
         n_upserted: outcome.rows_upserted.unwrap_or(0),
         n_patched: outcome.rows_patched.unwrap_or(0),
         n_deleted: outcome.rows_deleted.unwrap_or(0),

@@ -7,9 +7,9 @@ use elacsym::types::NamespaceName;
 use elacsym::types::document::WriteOutcome;
 use parking_lot::Mutex;
 
-use super::law::{Heard, Operation, Request};
-use crate::client::{Client, Heeded, Silence};
-use crate::history::{Change, Written};
+use super::law::{Observation, Operation, Request};
+use crate::client::{CallError, CallResult, Client};
+use crate::history::{Change, WrittenValue};
 use crate::shape::{batch_of, query};
 
 /// Documents that clients write.
@@ -19,7 +19,7 @@ const DOCUMENTS: u64 = 2;
 #[derive(Debug)]
 pub(super) struct History {
     pub(super) operations: Mutex<Vec<Operation>>,
-    last_value: Mutex<Written>,
+    last_value: Mutex<WrittenValue>,
     /// Minimum time for which a deleted namespace can be restored, milliseconds.
     grace_ms: u64,
 }
@@ -33,7 +33,7 @@ impl History {
         }
     }
 
-    fn next_value(&self) -> Written {
+    fn next_value(&self) -> WrittenValue {
         let mut last = self.last_value.lock();
         *last += 1;
         *last
@@ -67,7 +67,7 @@ pub(super) async fn write(client: &Client, history: &History) {
         let batch = batch_of(&[(document, Change::Put(value))]);
         engine.write(&name(), batch, None).await
     };
-    let heard = |_: WriteOutcome| Heard::Done;
+    let heard = |_: WriteOutcome| Observation::Done;
     ask_and_record(client, history, request, ask, heard).await;
 }
 
@@ -77,7 +77,7 @@ pub(super) async fn read(client: &Client, history: &History) {
             .query(&name(), query(None, Consistency::Strong))
             .await
     };
-    let heard = |reply| Heard::Rows(client.rows_of(&reply));
+    let heard = |reply| Observation::Rows(client.rows_of(&reply));
     ask_and_record(client, history, Request::Read, ask, heard).await;
 }
 
@@ -87,12 +87,15 @@ async fn delete(client: &Client, history: &History, purge: bool) {
         false => engine.delete(&name()).await,
     };
     let request = Request::Delete { purge };
-    ask_and_record(client, history, request, ask, |()| Heard::Done).await;
+    ask_and_record(client, history, request, ask, |()| Observation::Done).await;
 }
 
 async fn undelete(client: &Client, history: &History) {
     let ask = async |engine: Engine| engine.undelete(&name()).await;
-    ask_and_record(client, history, Request::Undelete, ask, |()| Heard::Done).await;
+    ask_and_record(client, history, Request::Undelete, ask, |()| {
+        Observation::Done
+    })
+    .await;
 }
 
 /// Reaps deleted namespaces, as every server does periodically.
@@ -107,7 +110,7 @@ async fn ask_and_record<T>(
     history: &History,
     request: Request,
     ask: impl AsyncFnOnce(Engine) -> elacsym::error::Result<T>,
-    done: impl FnOnce(T) -> Heard,
+    done: impl FnOnce(T) -> Observation,
 ) {
     let world = &client.world;
     let sent_ms = world.now_ms();
@@ -132,36 +135,36 @@ async fn ask_and_record<T>(
         };
         // Twice, in case the first namespace is deleted before the documents are written.
         for _ in 0..2 {
-            record(Request::Create, Heard::Unknown, created_by);
+            record(Request::Create, Observation::Unknown, created_by);
         }
     }
     let heard = match (answer, request) {
         (Ok(answer), _) => done(answer),
-        (Err(Silence::NotFound), _) => Heard::NotFound,
-        (Err(Silence::Said("namespace_exists")), _) => Heard::Exists,
-        (Err(Silence::Said("namespace_reaped")), _) => Heard::Gone,
+        (Err(CallError::NotFound), _) => Observation::NotFound,
+        (Err(CallError::Said("namespace_exists")), _) => Observation::Exists,
+        (Err(CallError::Said("namespace_reaped")), _) => Observation::Gone,
         // A refusal promises that nothing has changed.
-        (Err(_), Request::Read) | (Err(Silence::Refused), _) => {
+        (Err(_), Request::Read) | (Err(CallError::Refused), _) => {
             client.note(format_args!("heard nothing"));
             return;
         }
-        (Err(_), _) => Heard::Unknown,
+        (Err(_), _) => Observation::Unknown,
     };
     let answered = client.note(format_args!("heard {heard:?}"));
     count(client, request, &heard);
     let answered = match heard {
-        Heard::Unknown => u64::MAX,
+        Observation::Unknown => u64::MAX,
         _ => answered,
     };
     record(request, heard, answered);
 }
 
-fn count(client: &Client, request: Request, heard: &Heard) {
+fn count(client: &Client, request: Request, heard: &Observation) {
     client.world.count(match (request, heard) {
-        (_, Heard::Unknown) => "name: unknown outcome",
-        (_, Heard::Exists) => "name: exists",
-        (_, Heard::Gone) => "name: gone",
-        (_, Heard::NotFound) => "name: not found",
+        (_, Observation::Unknown) => "name: unknown outcome",
+        (_, Observation::Exists) => "name: exists",
+        (_, Observation::Gone) => "name: gone",
+        (_, Observation::NotFound) => "name: not found",
         (Request::Write { .. } | Request::Create, _) => "name: written",
         (Request::Read, _) => "name: read",
         (Request::Delete { purge: true }, _) => "name: purged",
@@ -171,7 +174,7 @@ fn count(client: &Client, request: Request, heard: &Heard) {
 }
 
 /// Requires a call to succeed once faults have stopped.
-pub(super) async fn must<T>(client: &Client, what: &str, answer: Heeded<T>) -> Option<T> {
+pub(super) async fn must<T>(client: &Client, what: &str, answer: CallResult<T>) -> Option<T> {
     match answer {
         Ok(answer) => Some(answer),
         Err(silence) => {

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use crate::history::Written;
+use crate::history::WrittenValue;
 use crate::linear::Event;
 
 /// Documents by id.
-pub(super) type Documents = BTreeMap<u64, Written>;
+pub(super) type Documents = BTreeMap<u64, WrittenValue>;
 
 /// The state of a name.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
-pub(super) enum Meaning {
+pub(super) enum NameState {
     /// Never used.
     #[default]
     Nothing,
@@ -35,7 +35,7 @@ pub(super) enum Meaning {
 pub(super) enum Request {
     Write {
         document: u64,
-        value: Written,
+        value: WrittenValue,
     },
     /// The first step of a write to a name without a namespace: the namespace is there, and empty.
     Create,
@@ -48,7 +48,7 @@ pub(super) enum Request {
 
 /// The response that a client observed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Heard {
+pub(super) enum Observation {
     /// Done.
     Done,
     /// All documents of the namespace.
@@ -68,7 +68,7 @@ pub(super) enum Heard {
 pub(super) struct Operation {
     pub(super) by: String,
     pub(super) request: Request,
-    pub(super) heard: Heard,
+    pub(super) heard: Observation,
     /// Event numbers.
     pub(super) sent: u64,
     pub(super) answered: u64,
@@ -80,32 +80,35 @@ pub(super) struct Operation {
 }
 
 impl Event for Operation {
-    type State = Meaning;
+    type State = NameState;
 
     fn span(&self) -> (u64, u64) {
         (self.sent, self.answered)
     }
 
     fn is_unknown(&self) -> bool {
-        self.heard == Heard::Unknown
+        self.heard == Observation::Unknown
     }
 
     fn is_read(&self) -> bool {
-        matches!(self.heard, Heard::Rows(_) | Heard::NotFound | Heard::Exists)
+        matches!(
+            self.heard,
+            Observation::Rows(_) | Observation::NotFound | Observation::Exists
+        )
     }
 
-    fn after(&self, meaning: &Meaning) -> Option<Meaning> {
+    fn after(&self, meaning: &NameState) -> Option<NameState> {
         match (self.request, &self.heard) {
             (Request::Create, _) => match meaning {
-                Meaning::Live { .. } => None,
-                _ => Some(Meaning::Live {
+                NameState::Live { .. } => None,
+                _ => Some(NameState::Live {
                     documents: Documents::new(),
                     restored: false,
                 }),
             },
-            (Request::Write { document, value }, Heard::Done | Heard::Unknown) => {
+            (Request::Write { document, value }, Observation::Done | Observation::Unknown) => {
                 let (mut documents, restored) = match meaning {
-                    Meaning::Live {
+                    NameState::Live {
                         documents,
                         restored,
                     } => (documents.clone(), *restored),
@@ -113,44 +116,47 @@ impl Event for Operation {
                     _ => (Documents::new(), false),
                 };
                 documents.insert(document, value);
-                Some(Meaning::Live {
+                Some(NameState::Live {
                     documents,
                     restored,
                 })
             }
-            (Request::Read, Heard::Rows(rows)) => {
-                let same = matches!(meaning, Meaning::Live { documents, .. } if documents == rows);
+            (Request::Read, Observation::Rows(rows)) => {
+                let same =
+                    matches!(meaning, NameState::Live { documents, .. } if documents == rows);
                 same.then(|| meaning.clone())
             }
-            (Request::Undelete, Heard::NotFound) => {
-                (*meaning == Meaning::Nothing).then(|| meaning.clone())
+            (Request::Undelete, Observation::NotFound) => {
+                (*meaning == NameState::Nothing).then(|| meaning.clone())
             }
-            (_, Heard::NotFound) => {
-                (!matches!(meaning, Meaning::Live { .. })).then(|| meaning.clone())
+            (_, Observation::NotFound) => {
+                (!matches!(meaning, NameState::Live { .. })).then(|| meaning.clone())
             }
-            (Request::Delete { purge }, Heard::Done | Heard::Unknown) => match meaning {
-                Meaning::Live { documents, .. } => Some(Meaning::Deleted {
-                    documents: documents.clone(),
-                    since_ms: (!purge).then_some(self.sent_ms),
-                }),
-                _ => None,
-            },
-            (Request::Undelete, Heard::Done | Heard::Unknown) => match meaning {
-                Meaning::Deleted { documents, .. } => Some(Meaning::Live {
+            (Request::Delete { purge }, Observation::Done | Observation::Unknown) => {
+                match meaning {
+                    NameState::Live { documents, .. } => Some(NameState::Deleted {
+                        documents: documents.clone(),
+                        since_ms: (!purge).then_some(self.sent_ms),
+                    }),
+                    _ => None,
+                }
+            }
+            (Request::Undelete, Observation::Done | Observation::Unknown) => match meaning {
+                NameState::Deleted { documents, .. } => Some(NameState::Live {
                     documents: documents.clone(),
                     restored: true,
                 }),
-                Meaning::Live { restored: true, .. } => Some(meaning.clone()),
+                NameState::Live { restored: true, .. } => Some(meaning.clone()),
                 _ => None,
             },
-            (Request::Undelete, Heard::Exists) => {
-                matches!(meaning, Meaning::Live { .. }).then(|| meaning.clone())
+            (Request::Undelete, Observation::Exists) => {
+                matches!(meaning, NameState::Live { .. }).then(|| meaning.clone())
             }
-            (Request::Undelete, Heard::Gone) => match meaning {
-                Meaning::Reaped => Some(Meaning::Reaped),
-                Meaning::Deleted { since_ms, .. } => {
+            (Request::Undelete, Observation::Gone) => match meaning {
+                NameState::Reaped => Some(NameState::Reaped),
+                NameState::Deleted { since_ms, .. } => {
                     let is_over = |since| self.answered_ms.saturating_sub(since) >= self.grace_ms;
-                    since_ms.is_none_or(is_over).then_some(Meaning::Reaped)
+                    since_ms.is_none_or(is_over).then_some(NameState::Reaped)
                 }
                 _ => None,
             },
@@ -165,7 +171,7 @@ mod tests {
     use crate::linear::{Verdict, check};
 
     /// Plays operations one after the other, a second each, with a grace of three seconds.
-    fn is_lawful(story: &[(Request, Heard)]) -> bool {
+    fn is_lawful(story: &[(Request, Observation)]) -> bool {
         let operations: Vec<Operation> = (0..)
             .zip(story)
             .map(|(at, (request, heard))| Operation {
@@ -179,33 +185,40 @@ mod tests {
                 grace_ms: 3_000,
             })
             .collect();
-        check(&operations, Meaning::Nothing) == Verdict::Linearizable
+        check(&operations, NameState::Nothing) == Verdict::Linearizable
     }
 
-    const WRITE: (Request, Heard) = (
+    const WRITE: (Request, Observation) = (
         Request::Write {
             document: 1,
             value: 7,
         },
-        Heard::Done,
+        Observation::Done,
     );
-    const DELETE: (Request, Heard) = (Request::Delete { purge: false }, Heard::Done);
-    const UNDELETE: (Request, Heard) = (Request::Undelete, Heard::Done);
+    const DELETE: (Request, Observation) = (Request::Delete { purge: false }, Observation::Done);
+    const UNDELETE: (Request, Observation) = (Request::Undelete, Observation::Done);
 
-    fn read(rows: &[(u64, Written)]) -> (Request, Heard) {
-        (Request::Read, Heard::Rows(rows.iter().copied().collect()))
+    fn read(rows: &[(u64, WrittenValue)]) -> (Request, Observation) {
+        (
+            Request::Read,
+            Observation::Rows(rows.iter().copied().collect()),
+        )
     }
 
     #[test]
     fn name_may_mean_what_each_request_made_of_it() {
-        let gone = (Request::Undelete, Heard::Gone);
-        let absent = (Request::Read, Heard::NotFound);
+        let gone = (Request::Undelete, Observation::Gone);
+        let absent = (Request::Read, Observation::NotFound);
         let wait = || absent.clone();
         let stories = [
-            vec![(Request::Undelete, Heard::NotFound), WRITE, read(&[(1, 7)])],
+            vec![
+                (Request::Undelete, Observation::NotFound),
+                WRITE,
+                read(&[(1, 7)]),
+            ],
             vec![WRITE, DELETE, absent.clone(), UNDELETE, read(&[(1, 7)])],
             vec![WRITE, DELETE, wait(), wait(), gone.clone(), gone],
-            vec![WRITE, (Request::Undelete, Heard::Exists), DELETE],
+            vec![WRITE, (Request::Undelete, Observation::Exists), DELETE],
         ];
         for story in stories {
             assert!(is_lawful(&story), "{story:?}");
@@ -218,7 +231,12 @@ mod tests {
             ("a write is lost", vec![WRITE, read(&[])]),
             (
                 "an undelete does not stay",
-                vec![WRITE, DELETE, UNDELETE, (Request::Read, Heard::NotFound)],
+                vec![
+                    WRITE,
+                    DELETE,
+                    UNDELETE,
+                    (Request::Read, Observation::NotFound),
+                ],
             ),
             (
                 "an undelete brings back nothing",
@@ -226,7 +244,7 @@ mod tests {
             ),
             (
                 "the documents went before the grace was over",
-                vec![WRITE, DELETE, (Request::Undelete, Heard::Gone)],
+                vec![WRITE, DELETE, (Request::Undelete, Observation::Gone)],
             ),
             (
                 "the grace counts from an earlier deletion",
@@ -235,7 +253,7 @@ mod tests {
                     DELETE,
                     UNDELETE,
                     DELETE,
-                    (Request::Undelete, Heard::Gone),
+                    (Request::Undelete, Observation::Gone),
                 ],
             ),
             (

@@ -17,15 +17,15 @@ use elacsym::store::StoreKind;
 use tokio::task::JoinSet;
 
 use crate::client::{Client, Records};
-use crate::fleet::{Blows, Fleet};
+use crate::fleet::{Fleet, NodeFaults};
 use crate::linear::{self, Verdict};
 use crate::link::Faults;
 use crate::node::{FlushOptions, NodeOptions};
 use crate::run::Outcome;
-use crate::store::{Broken, Store};
+use crate::store::{Store, StoreDefect};
 use crate::world::World;
 use client::{History, must, name};
-use law::Meaning;
+use law::NameState;
 
 const HOUR_MS: u64 = 3_600_000;
 /// Time for all delayed requests to arrive, milliseconds.
@@ -41,7 +41,7 @@ struct Plan {
     n_nodes: usize,
     n_clients: u64,
     n_actions: u64,
-    blows: Blows,
+    blows: NodeFaults,
 }
 
 impl Plan {
@@ -86,7 +86,7 @@ impl Plan {
             n_nodes: random.between(2, 3) as usize,
             n_clients: random.between(2, 4),
             n_actions: random.between(3, 8),
-            blows: Blows {
+            blows: NodeFaults {
                 every_ms: [0, 0, 400][random.below(3) as usize],
                 stalls_ms: 2_000,
                 clocks_jump: false,
@@ -103,7 +103,7 @@ pub(crate) fn simulate(seed: u64, keep_trace: bool) -> Outcome {
 async fn simulate_in(seed: u64, keep_trace: bool) -> Outcome {
     let world = Arc::new(World::new(seed, keep_trace));
     let plan = Plan::of(&world);
-    let store = Arc::new(Store::new(plan.kind, Broken::No));
+    let store = Arc::new(Store::new(plan.kind, StoreDefect::None));
     let fleet = Fleet::start(
         Arc::clone(&world),
         Arc::clone(&store),
@@ -171,7 +171,7 @@ async fn simulate_in(seed: u64, keep_trace: bool) -> Outcome {
 fn unlawful(world: &World, history: &History) -> Option<String> {
     let mut operations = history.operations.lock();
     operations.sort_by_key(|operation| operation.sent);
-    match linear::check(&operations, Meaning::Nothing) {
+    match linear::check(&operations, NameState::Nothing) {
         Verdict::Linearizable => None,
         // Too many outcomes are unknown: it happens once in some thousand seeds.
         Verdict::Undecided => {

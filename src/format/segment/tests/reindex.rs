@@ -36,7 +36,7 @@ fn named(sealed: &SealedSegment) -> Segment {
     }
 }
 
-fn again(sealed: &SealedSegment, schema: &NamespaceSchema) -> crate::error::Result<Reindexed> {
+fn again(sealed: &SealedSegment, schema: &NamespaceSchema) -> crate::error::Result<RebuiltIndex> {
     reindex(
         &named(sealed),
         &sealed.parquet,

@@ -3,8 +3,8 @@ use std::sync::Arc;
 use super::{meter, parse::check};
 use crate::http::dto::query::{AnswerForm, parse_query};
 use crate::http::dto::reply::encode_query;
-use crate::query::reply::{Answers, Found, Group, Total};
-use crate::query::request::{Ask, Fold, GroupBy};
+use crate::query::reply::{Group, QueryResponse, SubqueryResult, Total};
+use crate::query::request::{Fold, GroupBy, Subquery};
 use crate::types::Value;
 
 #[test]
@@ -121,7 +121,7 @@ fn aggregate_malformed_is_refused_with_status_and_place() {
 fn aggregate_forms_become_typed() {
     let body = r#"{"aggregate_by":{"n":["Count","id"],"s":["Sum","x"]},"group_by":["g",{"t":["ForEachUnique","tags"]}],"limit":{"total":7},"filters":["x","Gt",1],"consistency":{"level":"eventual"}}"#;
     let body = parse_query(body.as_bytes(), &meter()).expect("valid");
-    let [Ask::Totals(asked)] = body.asked.asks.as_slice() else {
+    let [Subquery::Totals(asked)] = body.asked.asks.as_slice() else {
         panic!("numbers, not {:?}", body.asked.asks);
     };
     let folds = [
@@ -144,9 +144,9 @@ fn aggregate_forms_become_typed() {
 
 #[test]
 fn aggregate_replies_are_exact_to_the_byte() {
-    let answers = |found| Answers {
+    let answers = |found| QueryResponse {
         found: vec![found],
-        ..Answers::default()
+        ..QueryResponse::default()
     };
     let text = |found| {
         let bytes = encode_query(&answers(found), AnswerForm::default(), 0).expect("encodes");
@@ -156,10 +156,10 @@ fn aggregate_replies_are_exact_to_the_byte() {
         ("a".into(), Total::Integer(i128::from(u64::MAX) * 3)),
         ("b".into(), Total::Float(0.0)),
     ];
-    let found = text(Found::Totals(totals));
+    let found = text(SubqueryResult::Totals(totals));
     let expected = r#"{"aggregations":{"a":55340232221128654845,"b":0.0},"billing":{"billable_logical_bytes_queried":256000000,"billable_logical_bytes_returned":16},"performance""#;
     assert!(found.starts_with(expected), "{found}");
-    let found = text(Found::Groups {
+    let found = text(SubqueryResult::Groups {
         keys: Arc::from(["g".into()]),
         labels: Arc::from(["n".into()]),
         groups: vec![

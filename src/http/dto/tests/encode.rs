@@ -11,7 +11,9 @@ use crate::http::dto::reply::encode_query;
 use crate::http::dto::written::encode_write;
 use crate::namespace::describe::{Description, NamespacePage};
 use crate::query::cursor::Cursor;
-use crate::query::reply::{Answers, Computed, Coverage, Degraded, Dist, Found, Reply, Row};
+use crate::query::reply::{
+    ComputedValue, Coverage, Degradation, Dist, QueryResponse, Reply, Row, SubqueryResult,
+};
 use crate::types::document::WriteOutcome;
 use crate::types::settings::Settings;
 use crate::types::{
@@ -58,12 +60,15 @@ fn replies_of_several_questions_are_a_list() {
     scored.dist = Some(Dist::Score(1.0 / 61.0));
     scored.attributes.clear();
     scored.computed = vec![
-        ("far".into(), Computed::Dist(Dist::Distance(0.7))),
-        ("score".into(), Computed::Dist(Dist::Score(2.0))),
+        ("far".into(), ComputedValue::Dist(Dist::Distance(0.7))),
+        ("score".into(), ComputedValue::Dist(Dist::Score(2.0))),
     ];
-    let answers = Answers {
-        found: vec![Found::Rows(vec![scored]), Found::Totals(Vec::new())],
-        ..Answers::default()
+    let answers = QueryResponse {
+        found: vec![
+            SubqueryResult::Rows(vec![scored]),
+            SubqueryResult::Totals(Vec::new()),
+        ],
+        ..QueryResponse::default()
     };
     let form = AnswerForm {
         is_multi: true,
@@ -78,7 +83,7 @@ fn replies_of_several_questions_are_a_list() {
 #[test]
 fn reply_that_lacks_segments_says_so() {
     let mut reply = reply();
-    reply.degraded = Some(Degraded {
+    reply.degraded = Some(Degradation {
         segments: vec!["3/0".to_owned(), "9/0".to_owned()],
         rows_missing: 12,
     });
@@ -104,7 +109,7 @@ fn reply_of_a_page_says_where_the_next_one_begins_or_that_there_is_none() {
         (Some(next), text.as_str()),
         (None, r#""next_cursor":null,"billing""#),
     ] {
-        let answers = Answers {
+        let answers = QueryResponse {
             next,
             ..reply().into()
         };

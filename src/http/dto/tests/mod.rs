@@ -11,7 +11,7 @@ mod parse_rank;
 
 use super::{query, schema, write};
 use crate::error::Result;
-use crate::query::request::{Ask, Query};
+use crate::query::request::{Query, Subquery};
 use crate::runtime::{MemoryBudget, Meter};
 use crate::types::document::{SchemaSpec, WriteBatch};
 
@@ -28,7 +28,7 @@ fn parse_write(body: &[u8]) -> Result<WriteBatch> {
 fn parse_query(body: &[u8]) -> Result<(Query, query::VectorEncoding)> {
     let body = query::parse_query(body, &meter())?;
     match body.asked.asks.as_slice() {
-        [Ask::Rows(query)] => Ok((query.clone(), body.form.encoding)),
+        [Subquery::Rows(query)] => Ok((query.clone(), body.form.encoding)),
         other => panic!("one question for rows, not {other:?}"),
     }
 }

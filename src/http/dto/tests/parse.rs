@@ -285,12 +285,12 @@ fn schema_malformed_or_of_a_later_version_is_refused() {
             (
                 r#"{"a":{"type":"bytes","filterable":true}}"#,
                 400,
-                "`filterable` is not for bytes",
+                "`filterable` does not apply to bytes",
             ),
             (
                 r#"{"a":{"type":"{}f16","filterable":true}}"#,
                 400,
-                "`filterable` is not for {}f16",
+                "`filterable` does not apply to {}f16",
             ),
             (
                 r#"{"a":{"type":"{}f16","sparse_knn":true}}"#,
@@ -322,7 +322,7 @@ fn schema_malformed_or_of_a_later_version_is_refused() {
             (
                 r#"{"a":{"drop":true,"type":"int"}}"#,
                 400,
-                "`drop` stands alone",
+                "`drop` cannot be combined",
             ),
             (r#"{"a":{"drop":false}}"#, 422, "missing field `type`"),
             (
@@ -363,7 +363,7 @@ fn schema_malformed_or_of_a_later_version_is_refused() {
             (
                 r#"{"id":{"type":"string","regex":true}}"#,
                 400,
-                "`regex` is not for `id`",
+                "`regex` does not apply to `id`",
             ),
             (
                 r#"{"id":"int"}"#,

@@ -107,7 +107,7 @@ fn cursor_and_state_of_the_past_malformed_are_refused_with_status_and_place() {
         (
             r#"{"queries":[{"rank_by":["id","asc"],"limit":3,"as_of":{"seq":1}}]}"#,
             400,
-            "belongs beside",
+            "belongs next to",
         ),
     ];
     check(&several, |body| {

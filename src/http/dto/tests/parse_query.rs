@@ -12,7 +12,7 @@ fn query_malformed_is_refused_with_status_and_place() {
         &[
             ("x", 400, "not JSON"),
             ("[]", 422, "expected a map"),
-            ("{}", 400, "asks nothing"),
+            ("{}", 400, "the query is empty"),
             (r#"{"rank_by":["id","asc"]}"#, 400, "missing `limit`"),
             (
                 r#"{"rank_by":["id","asc"],"limit":1,"top_k":1}"#,
@@ -37,7 +37,7 @@ fn query_malformed_is_refused_with_status_and_place() {
             (
                 r#"{"rank_by":["id","asc"],"limit":9999,"offset":2}"#,
                 400,
-                "reach too far",
+                "are too large",
             ),
             (
                 r#"{"rank_by":["id","asc"],"top_k":-1}"#,
@@ -106,7 +106,7 @@ fn query_malformed_is_refused_with_status_and_place() {
             (
                 r#"{"rank_by":[["a","asc"],["b"]],"limit":1}"#,
                 422,
-                "invalid key",
+                "invalid sort key",
             ),
             (
                 r#"{"filters":"a b","limit":1}"#,

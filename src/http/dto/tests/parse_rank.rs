@@ -166,12 +166,12 @@ fn ranks_and_computed_attributes_malformed_are_refused_with_status_and_place() {
         (
             rank(r#"["Max",[-1,["Attribute","a"]]]"#),
             400,
-            "no number below 0, found -1",
+            "a non-negative number, found -1",
         ),
         (
             rank(r#"["Product",-1,["Attribute","a"]]"#),
             400,
-            "no number below 0",
+            "a non-negative number",
         ),
         (
             rank(r#"["Product","2",["Attribute","a"]]"#),
@@ -338,18 +338,18 @@ fn several_questions_malformed_are_refused_with_status_and_place() {
         (
             of(&format!("[{one},{{}}]")),
             400,
-            "queries[1]: the query asks nothing",
+            "queries[1]: the query is empty",
         ),
         (
             of(r#"[{"rank_by":["id","asc"],"limit":1,"consistency":{"level":"strong"}}]"#),
             400,
-            "`consistency` belongs beside",
+            "`consistency` belongs next to",
         ),
-        (of(r#"[{"queries":[]}]"#), 400, "`queries` belongs beside"),
+        (of(r#"[{"queries":[]}]"#), 400, "`queries` belongs next to"),
         (
             with(r#","rank_by":["id","asc"]"#),
             400,
-            "`rank_by` belongs into",
+            "`rank_by` belongs inside",
         ),
         (with(r#","limit":1"#), 400, "need `rerank_by`"),
         (with(r#","offset":1"#), 400, "need `rerank_by`"),
@@ -370,7 +370,7 @@ fn several_questions_malformed_are_refused_with_status_and_place() {
         (
             with(r#","rerank_by":["RRF",{"weights":[1]}]"#),
             400,
-            "one a query, 2, found 1",
+            "one per query (2), found 1",
         ),
         (
             with(r#","rerank_by":["RRF",{"weights":[1,0]}]"#),

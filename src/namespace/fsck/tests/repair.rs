@@ -23,7 +23,7 @@ async fn damage(bucket: &Arc<dyn Bucket>, key: &str) {
     bucket.put(key, bytes.into()).await.expect("a put");
 }
 
-async fn repair(bucket: &Arc<dyn Bucket>) -> (Checked, Vec<Repair>) {
+async fn repair(bucket: &Arc<dyn Bucket>) -> (CheckReport, Vec<Repair>) {
     let engine = Engine::new(flushed_world(bucket), EngineOptions::default());
     engine.drain();
     let mut repairs = Vec::new();

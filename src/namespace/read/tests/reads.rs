@@ -27,7 +27,7 @@ async fn query_whose_filter_no_segment_can_match_asks_the_store_nothing() {
         value: RawValue::Int(N_IDS as i64),
     }));
     let found = ask(&world.spread(), &query).await.expect("an answer");
-    assert_eq!(found.looked.segments_pruned, N_SEGMENTS as u64);
+    assert_eq!(found.stats.segments_pruned, N_SEGMENTS as u64);
     assert_eq!(world.gets(), 0);
 }
 
@@ -66,7 +66,7 @@ async fn page_of_ids_reads_the_block_that_it_begins_in_and_its_rows() {
     let ids: Vec<DocId> = found.rows.iter().map(|row| row.id.clone()).collect();
     assert_eq!(ids, expected);
     // Per segment: the footer, an id block and a page of rows.
-    assert_eq!(world.gets(), 3 * found.looked.segments_searched);
+    assert_eq!(world.gets(), 3 * found.stats.segments_searched);
 }
 
 #[tokio::test]

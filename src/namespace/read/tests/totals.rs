@@ -3,7 +3,7 @@
 use super::*;
 use crate::namespace::read::totals;
 use crate::query::BoundTotals;
-use crate::query::reply::{Found, Group, Total};
+use crate::query::reply::{Group, SubqueryResult, Total};
 use crate::query::request::{Aggregate, Fold, GroupBy, Paging};
 
 fn aggregate(groups: &[(&str, bool)], limit: usize, filter: Option<Filter>) -> Aggregate {
@@ -117,7 +117,7 @@ fn naive(world: &World, asked: &Aggregate, groups: &[(&str, bool)]) -> Vec<Group
     groups.collect()
 }
 
-async fn totals_of(source: &Source, asked: &Aggregate) -> Found {
+async fn totals_of(source: &Source, asked: &Aggregate) -> SubqueryResult {
     let plan = BoundTotals::bind(asked, &source.schema).expect("legal");
     let found = totals::run(source, &Arc::new(plan)).await;
     found.expect("an answer").found
@@ -147,8 +147,8 @@ async fn totals_of_any_groups_are_those_of_a_plain_loop_wherever_documents_lie()
             let tail = ("tail".to_owned(), world.together.clone());
             for (place, source) in std::iter::once(tail).chain(spread) {
                 let found = match totals_of(&source, &asked).await {
-                    Found::Groups { groups, .. } => groups,
-                    Found::Totals(totals) => {
+                    SubqueryResult::Groups { groups, .. } => groups,
+                    SubqueryResult::Totals(totals) => {
                         let totals: Vec<Total> =
                             totals.into_iter().map(|(_, total)| total).collect();
                         // Empty input yields no groups, but ungrouped aggregates are always returned.
@@ -175,7 +175,7 @@ async fn count_of_everything_asks_the_store_nothing() {
     asked.folds.truncate(1);
     let found = totals_of(&world.spread(), &asked).await;
     let count = Total::Integer(world.documents.len() as i128);
-    assert_eq!(found, Found::Totals(vec![("count".into(), count)]));
+    assert_eq!(found, SubqueryResult::Totals(vec![("count".into(), count)]));
     assert_eq!(world.gets(), 0);
 }
 
@@ -199,11 +199,11 @@ async fn numbers_of_an_indexed_filter_read_indexes_alone_and_again_nothing() {
         totals_of(&spread, &asked).await;
         let cold = world.gets();
         let plan = BoundTotals::bind(&asked, &spread.schema).expect("legal");
-        let scan::Answered { looked, .. } = totals::run(&spread, &Arc::new(plan))
+        let scan::SubqueryOutput { stats, .. } = totals::run(&spread, &Arc::new(plan))
             .await
             .expect("an answer");
         // Per segment: the footer, and a single read of its small index. The footer of the oldest shows that it has no text.
-        let searched = looked.segments_searched;
+        let searched = stats.segments_searched;
         assert!(searched >= 2, "{asked:?}");
         assert!(
             (2 * searched - 1..=2 * searched).contains(&cold),

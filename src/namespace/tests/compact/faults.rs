@@ -15,7 +15,7 @@ async fn merge_with_a_fault_at_each_create_ends_and_changes_no_answer() {
         for fault in [Refuse, Lose, LoseAnswer, Late, Duplicate, FalseExists] {
             let context = format!("create {nth} {fault:?}");
             let inner = copied(&bucket).await;
-            let faulty = Arc::new(Faulty::scripted(Arc::clone(&inner), [(nth, fault)]));
+            let faulty = Arc::new(FaultLayer::scripted(Arc::clone(&inner), [(nth, fault)]));
             let (engine, clock) = by_itself(&(faulty.clone() as Arc<dyn Bucket>), 2);
             assert_eq!(answers(&engine).await, expected, "{context}");
             for _ in 0..4 {
@@ -42,7 +42,7 @@ async fn claim_of_an_engine_that_died_in_a_merge_is_taken_back() {
     for lost in [2, 3, 4] {
         let bucket = copied(&bucket).await;
         let script = (lost..90).map(|nth| (nth, CreateFault::Refuse));
-        let faulty = Faulty::scripted(Arc::clone(&bucket), script);
+        let faulty = FaultLayer::scripted(Arc::clone(&bucket), script);
         let (dead, _) = by_itself(&(Arc::new(faulty) as Arc<dyn Bucket>), 2);
         let expected = answers(&dead).await;
         sleep_ms(SETTLED_MS).await;
@@ -125,7 +125,7 @@ async fn merge_that_always_fails_is_tried_ever_more_seldom() {
     drop(first);
     let slots = count_of(&*bucket, "/wal/").await;
     let script = (1..10_000).map(|nth| (nth, CreateFault::Refuse));
-    let faulty = Arc::new(Faulty::scripted(Arc::clone(&bucket), script));
+    let faulty = Arc::new(FaultLayer::scripted(Arc::clone(&bucket), script));
     let (engine, clock) = by_itself(&(faulty as Arc<dyn Bucket>), 2);
     for _ in 0..600 {
         view(&engine).await;
@@ -141,7 +141,11 @@ async fn merge_that_always_fails_is_tried_ever_more_seldom() {
 #[tokio::test(start_paused = true)]
 async fn engine_that_drains_ends_its_merge_and_gives_its_claim_up() {
     let bucket = memory();
-    let faulty = Arc::new(Faulty::new(Arc::clone(&bucket), FaultRates::default(), 0));
+    let faulty = Arc::new(FaultLayer::new(
+        Arc::clone(&bucket),
+        FaultRates::default(),
+        0,
+    ));
     let policy = Policy {
         target_rows: 40,
         ..POLICY

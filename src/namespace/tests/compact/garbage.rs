@@ -4,12 +4,12 @@ use super::*;
 use crate::format::path;
 use crate::lsm::entry::ClaimKind;
 use crate::lsm::entry::Id16;
-use crate::namespace::claims::Claimed;
-use crate::namespace::{Collected, GarbageCollection};
+use crate::namespace::claims::ClaimOutcome;
+use crate::namespace::{GarbageCollection, GcReport};
 use crate::store::fault::FaultRates;
 use crate::types::WalSeq;
 
-async fn collect(engine: &Engine) -> Collected {
+async fn collect(engine: &Engine) -> GcReport {
     let collected = engine.collect(&name(), false).await;
     collected.expect("a pass")
 }
@@ -77,7 +77,7 @@ async fn files_that_were_merged_go_in_one_pass_and_no_answer_changes() {
     assert_eq!(answers(&reader).await, expected);
     assert_eq!(answers(&keeping(&bucket, 3, 0, 0).0).await, expected);
     let again = collect(&writer).await;
-    assert_eq!(again, Collected::default());
+    assert_eq!(again, GcReport::default());
 }
 
 #[tokio::test]
@@ -95,7 +95,7 @@ async fn files_of_states_of_the_past_stay_for_as_long_as_these_can_be_had() {
     assert!(count_of(&*bucket, "/seg/").await > n_files);
     let asked = |seed: u64| {
         let reader = keeping(&bucket, seed, 1_000, 0).0;
-        let mut asked: crate::query::request::Questions = from(1_915).into();
+        let mut asked: crate::query::request::QueryRequest = from(1_915).into();
         asked.as_of = Some(crate::query::request::AsOf {
             seq,
             namespace: None,
@@ -122,7 +122,7 @@ async fn files_of_a_claim_stay_while_it_stands_and_go_once_it_is_given_up() {
     library(&writer).await;
     let namespace = handle(&writer).await;
     let claimed = namespace.claim(ClaimKind::Flush, |_| false).await;
-    let Ok(Claimed::Ours(claim, view)) = claimed else {
+    let Ok(ClaimOutcome::Ours(claim, view)) = claimed else {
         panic!("no claim");
     };
     let keys = [
@@ -174,7 +174,7 @@ async fn pass_that_deletes_has_a_manifest_of_the_newest_state_written_first() {
     library(&writer).await;
     let namespace = handle(&writer).await;
     let claimed = namespace.claim(ClaimKind::Flush, |_| false).await;
-    let Ok(Claimed::Ours(claim, _)) = claimed else {
+    let Ok(ClaimOutcome::Ours(claim, _)) = claimed else {
         panic!("no claim");
     };
     let key = path::segment_parquet(namespace.id(), claim, 0);
@@ -286,7 +286,7 @@ async fn passes_on_a_store_that_fails_delete_nothing_that_is_needed() {
     drop(first);
     for seed in 0..40 {
         let inner = copied(&bucket).await;
-        let faulty = Faulty::new(Arc::clone(&inner), FaultRates::network(), seed);
+        let faulty = FaultLayer::new(Arc::clone(&inner), FaultRates::network(), seed);
         let (engine, _) = keeping(&(Arc::new(faulty) as Arc<dyn Bucket>), 2, 0, 0);
         for _ in 0..6 {
             // The pass may fail. Only the resulting state matters.

@@ -3,8 +3,12 @@
 use super::*;
 
 /// An engine whose creates can be paused, with its clock and fault injector.
-fn held_up(bucket: &Arc<dyn Bucket>, seed: u64) -> (Engine, Arc<ManualClock>, Arc<Faulty>) {
-    let faulty = Arc::new(Faulty::new(Arc::clone(bucket), FaultRates::default(), 0));
+fn held_up(bucket: &Arc<dyn Bucket>, seed: u64) -> (Engine, Arc<ManualClock>, Arc<FaultLayer>) {
+    let faulty = Arc::new(FaultLayer::new(
+        Arc::clone(bucket),
+        FaultRates::default(),
+        0,
+    ));
     let (engine, clock) = asked_by(&(faulty.clone() as Arc<dyn Bucket>), seed, POLICY);
     (engine, clock, faulty)
 }

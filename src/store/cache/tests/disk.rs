@@ -183,9 +183,9 @@ async fn scan_that_passes_by_writes_nothing() {
     let setup = restarted(&disk).await;
     let ranges = [0..BYTES];
     let (cache, file) = (&setup.cache, &setup.file);
-    let read = cache.read(file, &ranges, Admission::PassBy).await;
+    let read = cache.read(file, &ranges, Admission::Bypass).await;
     read.expect("it is read");
-    let read = cache.read_pieces(file, &ranges, Admission::PassBy).await;
+    let read = cache.read_pieces(file, &ranges, Admission::Bypass).await;
     read.expect("it is read");
     assert!(disk.parts.lock().is_empty());
 }

@@ -6,10 +6,10 @@ use proptest::prelude::*;
 use super::clumps;
 use crate::types::DistanceMetric::{self, Cosine, DotProduct, EuclideanSquared};
 use crate::vector::PreparedQuery;
-use crate::vector::ivf::build::{Parts, build, space};
+use crate::vector::ivf::build::{RangeExecutor, build, space};
 use crate::vector::ivf::{
-    Candidate, ClusterBytes, Clusters, Index, Joint, MISSED, Place, Search, Searched, Slots,
-    deviations,
+    Candidate, ClusterBytes, Clusters, Index, JointIndex, MISSED, RowSlot, Search, SearchTarget,
+    Slots, deviations,
 };
 use crate::vector::kernel::tests::Numbers;
 use crate::vector::rabitq::{CodeQuery, RowCodeBits, Space};
@@ -17,7 +17,7 @@ use crate::vector::rabitq::{CodeQuery, RowCodeBits, Space};
 mod joined;
 mod pick;
 
-struct Made {
+struct TestIndex {
     space: Space,
     index: Index,
     rows: Vec<u8>,
@@ -28,22 +28,27 @@ fn read_from(vectors: &[f32], dims: usize) -> impl Fn(u32, &mut [f32]) + Copy {
     move |row, out| out.copy_from_slice(&vectors[row as usize * dims..(row as usize + 1) * dims])
 }
 
-fn make(metric: DistanceMetric, vectors: &[f32], dims: usize) -> Made {
-    make_beside(None, metric, vectors, dims)
+fn make(metric: DistanceMetric, vectors: &[f32], dims: usize) -> TestIndex {
+    make_sharing(None, metric, vectors, dims)
 }
 
 /// Builds an index that reuses the centroids of `other`.
-fn make_beside(other: Option<&Made>, metric: DistanceMetric, vectors: &[f32], dims: usize) -> Made {
+fn make_sharing(
+    other: Option<&TestIndex>,
+    metric: DistanceMetric,
+    vectors: &[f32],
+    dims: usize,
+) -> TestIndex {
     make_with(RowCodeBits::Eight, other, metric, vectors, dims)
 }
 
 fn make_with(
     bits: RowCodeBits,
-    other: Option<&Made>,
+    other: Option<&TestIndex>,
     metric: DistanceMetric,
     vectors: &[f32],
     dims: usize,
-) -> Made {
+) -> TestIndex {
     let rows = (vectors.len() / dims) as u32;
     let read = read_from(vectors, dims);
     let space = match other {
@@ -60,7 +65,7 @@ fn make_with(
         index.clusters.clone(),
         index.reach,
     );
-    Made {
+    TestIndex {
         space,
         rows: bytes.collect(),
         clusters: Arc::new(clusters),
@@ -71,14 +76,14 @@ fn make_with(
 /// Processes a range serially in three parts.
 struct Thirds;
 
-impl Parts for Thirds {
+impl RangeExecutor for Thirds {
     fn run<T: Send>(&self, end: usize, work: impl Fn(Range<usize>) -> T + Sync) -> Vec<T> {
         let third = |part: usize| work(part * end / 3..(part + 1) * end / 3);
         (0..3).map(third).collect()
     }
 }
 
-impl Made {
+impl TestIndex {
     fn bytes(&self, cluster: usize) -> ClusterBytes<'_> {
         let slots = self.clusters.slots(cluster);
         ClusterBytes {
@@ -90,12 +95,12 @@ impl Made {
 }
 
 /// Prepares a query against an index.
-fn searched(made: &Made, query: &[f32], matching: usize) -> Searched {
+fn searched(made: &TestIndex, query: &[f32], matching: usize) -> SearchTarget {
     let query = CodeQuery::new(
         &made.space,
         &Clusters::query([&*made.clusters].into_iter(), query),
     );
-    Searched {
+    SearchTarget {
         clusters: Arc::clone(&made.clusters),
         query: Arc::new(query.with_deviations(deviations(MISSED))),
         matching,
@@ -105,12 +110,12 @@ fn searched(made: &Made, query: &[f32], matching: usize) -> Searched {
 
 /// Searches several indexes together, with an optional filter bitmap for each.
 fn search(
-    made: &[&Made],
+    made: &[&TestIndex],
     query: &[f32],
     most: usize,
     filters: Option<&[Vec<u64>]>,
 ) -> Vec<Candidate> {
-    let n_matching = |index: usize, made: &Made| {
+    let n_matching = |index: usize, made: &TestIndex| {
         filters.map_or(made.clusters.rows(), |filters| {
             let words = filters[index].iter();
             words.map(|word| word.count_ones() as usize).sum()
@@ -126,7 +131,7 @@ fn search(
                 let matches = |row| filters.is_none_or(|filters| is_in(&filters[index], row));
                 let filter: Option<&dyn Fn(u32) -> bool> = Some(&matches);
                 let filter = filter.filter(|_| filters.is_some());
-                search.look(&near, &made[index].bytes(near.cluster as usize), filter);
+                search.scan_cluster(&near, &made[index].bytes(near.cluster as usize), filter);
             }
         }
     }
@@ -135,7 +140,7 @@ fn search(
 
 /// The share of the exact `most` nearest rows that are among the candidates.
 fn recall(
-    made: &Made,
+    made: &TestIndex,
     vectors: &[f32],
     query: &[f32],
     most: usize,
@@ -180,7 +185,7 @@ const DIMS: usize = 70;
 struct Sample {
     vectors: Vec<f32>,
     queries: Vec<f32>,
-    made: Made,
+    made: TestIndex,
 }
 
 /// The fixture for a metric, built once and shared between tests.
@@ -307,12 +312,12 @@ fn rows_looked_at_one_by_one_have_the_distances_that_clusters_give() {
     slots.fill(0, &made.rows);
     assert_eq!(slots.place(ROWS as u32), None, "it has no vector");
     let rows = (0..ROWS as u32).filter(|row| matching(*row as usize));
-    let mut places: Vec<Place> = rows.filter_map(|row| slots.place(row)).collect();
+    let mut places: Vec<RowSlot> = rows.filter_map(|row| slots.place(row)).collect();
     assert!(made.clusters.is_few(places.len(), 20) && !made.clusters.is_few(ROWS / 2, 20));
     let searched = searched(made, &vectors[..DIMS], 60);
     let mut search = Search::new(vec![searched], 60);
     made.clusters.by_cluster(&mut places, |cluster, places| {
-        search.look_at(0, cluster, places, made.bytes(cluster).codes);
+        search.score_rows(0, cluster, places, made.bytes(cluster).codes);
     });
     assert_eq!(search.clusters(), None, "all that match were looked at");
     assert_eq!(search.finish(), expected);
@@ -329,7 +334,7 @@ fn search_whose_near_rows_do_not_match_goes_on_to_those_that_do() {
 }
 
 /// The number of clusters in the first round of a top-10 search.
-fn first_clusters(made: &Made, query: &[f32], matching: usize) -> usize {
+fn first_clusters(made: &TestIndex, query: &[f32], matching: usize) -> usize {
     let searched = searched(made, query, matching);
     let mut search = Search::new(vec![searched], 10);
     search.clusters().unwrap().len()
@@ -343,7 +348,7 @@ fn search_in_noise_looks_into_most_clusters_and_in_clumps_into_few() {
     let made = make(EuclideanSquared, &noise, DIMS);
     assert!(first_clusters(&made, &queries[..DIMS], ROWS) > made.clusters.len() / 2);
     // A miss rate of 0.5 needs fewer probes.
-    let searched = Searched {
+    let searched = SearchTarget {
         missed: 0.5,
         ..searched(&made, &queries[..DIMS], ROWS)
     };
@@ -396,7 +401,7 @@ fn bound_of_each_cluster_is_below_the_distances_of_its_rows() {
             let mut search = Search::new(vec![searched.clone()], 100);
             for near in search.clusters().unwrap() {
                 let mut alone = Search::new(vec![searched.clone()], 1);
-                alone.look(&near, &made.bytes(near.cluster as usize), None);
+                alone.scan_cluster(&near, &made.bytes(near.cluster as usize), None);
                 let nearest = alone.finish()[0].distance;
                 // Codes are off by less than a hundredth here.
                 assert!(near.bound < nearest + 0.01, "{metric:?} {near:?} {nearest}");
@@ -432,7 +437,7 @@ proptest! {
             prop_assert!(found.is_sorted_by(|a, b| a.distance <= b.distance));
         }
         // Joined with itself, the index has each row twice.
-        let joint = Joint::new(&made.space, RowCodeBits::Eight, &[&made, &made], None).expect("few rows");
+        let joint = JointIndex::new(&made.space, RowCodeBits::Eight, &[&made, &made], None).expect("few rows");
         let mut joined = Vec::new();
         for cluster in 0..joint.clusters().len() {
             let rows = joint.bytes(cluster).rows.as_chunks().0;

@@ -23,7 +23,7 @@ pub(in crate::vector::kernel) static AVX2: CodeKernels = CodeKernels {
 };
 
 /// Table lines, of two planes each, after which the 16-bit sums may overflow.
-const LINES_A_FLUSH: usize = 256;
+const LINES_PER_FLUSH: usize = 256;
 
 #[target_feature(enable = "avx2,fma")]
 fn survivors(
@@ -33,11 +33,11 @@ fn survivors(
     bound: &Bound,
 ) -> u64 {
     let planes = planes.as_chunks::<2>().0;
-    let at = planes.len().min(LINES_A_FLUSH);
+    let at = planes.len().min(LINES_PER_FLUSH);
     let mut sums = sums(&planes[..at], &look_ups[..at]);
     for (planes, look_ups) in planes[at..]
-        .chunks(LINES_A_FLUSH)
-        .zip(look_ups[at..].chunks(LINES_A_FLUSH))
+        .chunks(LINES_PER_FLUSH)
+        .zip(look_ups[at..].chunks(LINES_PER_FLUSH))
     {
         for (sum, more) in sums.iter_mut().zip(self::sums(planes, look_ups)) {
             *sum = _mm256_add_epi32(*sum, more);

@@ -26,7 +26,7 @@ pub(in crate::vector::kernel) static AVX512_VBMI: CodeKernels = CodeKernels {
 };
 
 /// Steps, of three planes each, after which the 16-bit sums may overflow.
-const STEPS_A_FLUSH: usize = 256;
+const STEPS_PER_FLUSH: usize = 256;
 
 /// The bits of `a` where `mask` is set, those of `b` elsewhere.
 const SELECT: i32 = 0xca;
@@ -66,12 +66,12 @@ fn survivors(
     bound: &Bound,
 ) -> u64 {
     let tables = look_ups.as_chunks::<4>().0;
-    let at = tables.len().min(STEPS_A_FLUSH);
-    let planes_at = planes.len().min(3 * STEPS_A_FLUSH);
+    let at = tables.len().min(STEPS_PER_FLUSH);
+    let planes_at = planes.len().min(3 * STEPS_PER_FLUSH);
     let mut sums = sums(&planes[..planes_at], &tables[..at]);
     for (planes, tables) in planes[planes_at..]
-        .chunks(3 * STEPS_A_FLUSH)
-        .zip(tables[at..].chunks(STEPS_A_FLUSH))
+        .chunks(3 * STEPS_PER_FLUSH)
+        .zip(tables[at..].chunks(STEPS_PER_FLUSH))
     {
         for (sum, more) in sums.iter_mut().zip(self::sums(planes, tables)) {
             *sum = _mm512_add_epi32(*sum, more);

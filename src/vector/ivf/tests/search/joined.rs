@@ -3,17 +3,18 @@
 use std::collections::HashMap;
 
 use super::{
-    DIMS, Made, ROWS, Sample, bitmap, clumps, is_in, make, make_beside, make_with, sample, search,
+    DIMS, ROWS, Sample, TestIndex, bitmap, clumps, is_in, make, make_sharing, make_with, sample,
+    search,
 };
 use crate::types::DistanceMetric::{self, Cosine, EuclideanSquared};
 use crate::vector::PreparedQuery;
 use crate::vector::ivf::{
-    Assignment, ClusterBytes, Clusters, Joint, MISSED, Matching, Search, SlotFilter, Source,
+    Assignment, ClusterBytes, Clusters, JointIndex, MISSED, ScanFilter, Search, SlotFilter, Source,
 };
 use crate::vector::kernel::distance_squared;
 use crate::vector::rabitq::{CodeQuery, RowCodeBits, Space};
 
-impl Source for &Made {
+impl Source for &TestIndex {
     fn space(&self) -> &Space {
         &self.space
     }
@@ -23,7 +24,7 @@ impl Source for &Made {
     }
 
     fn bytes(&self, cluster: usize) -> ClusterBytes<'_> {
-        Made::bytes(self, cluster)
+        TestIndex::bytes(self, cluster)
     }
 
     fn rows(&self) -> u32 {
@@ -53,18 +54,18 @@ fn nearest(
 }
 
 /// Top-10 candidates from the joined index; `filters` match `matching` rows.
-fn found(joint: &Joint, query: &[f32], (filters, matching): (&[Vec<u64>], usize)) -> Vec<Row> {
+fn found(joint: &JointIndex, query: &[f32], (filters, matching): (&[Vec<u64>], usize)) -> Vec<Row> {
     let matches = |number| {
         let (index, row) = joint.row(number);
         is_in(&filters[index], row)
     };
     let search = joint.search(query, 10, matching, MISSED);
-    let found = joint.scan(search, Matching::Rows(&matches)).0.into_iter();
+    let found = joint.scan(search, ScanFilter::Rows(&matches)).0.into_iter();
     found.map(|found| joint.row(found.row)).collect()
 }
 
 /// Builds a partial index of the matching rows.
-fn partial(joint: &Joint, filters: &[Vec<u64>]) -> Joint {
+fn partial(joint: &JointIndex, filters: &[Vec<u64>]) -> JointIndex {
     let numbers = (0..joint.clusters().rows() as u32).filter(|number| {
         let (index, row) = joint.row(*number);
         is_in(&filters[index], row)
@@ -87,11 +88,12 @@ fn joined_indexes_are_searched_as_one_and_find_what_each_has() {
         let foreign = clumps(2_000, DIMS, 10, 77);
         parts[2].extend_from_slice(&foreign);
         let first = make(metric, &parts[0], DIMS);
-        let second = make_beside(Some(&first), metric, &parts[1], DIMS);
+        let second = make_sharing(Some(&first), metric, &parts[1], DIMS);
         let third = make(metric, &parts[2], DIMS);
         assert!(first.space.mean() != third.space.mean());
         let made = [&first, &second, &third];
-        let joint = Joint::new(&first.space, RowCodeBits::Eight, &made, None).expect("few rows");
+        let joint =
+            JointIndex::new(&first.space, RowCodeBits::Eight, &made, None).expect("few rows");
         assert_eq!(joint.clusters().rows(), ROWS + 2_000);
         let near = |clusters: &Clusters| clusters.clusters_near(10.0, MISSED);
         let apart: usize = made.iter().map(|made| near(&made.clusters)).sum();
@@ -142,7 +144,7 @@ fn search_in_memory_looks_into_fewer_clusters_and_keeps_the_target_recall() {
     let vectors = clumps(ROWS, DIMS, 1, 5);
     for metric in [Cosine, EuclideanSquared] {
         let made = make(metric, &vectors, DIMS);
-        let joint = Joint::new(&made.space, RowCodeBits::Eight, &[&made], None);
+        let joint = JointIndex::new(&made.space, RowCodeBits::Eight, &[&made], None);
         let joint = joint.expect("few rows");
         let filters = [bitmap(ROWS, |_| true)];
         let (mut looked_at, mut hits) = ([0, 0], [0, 0]);
@@ -162,7 +164,7 @@ fn search_in_memory_looks_into_fewer_clusters_and_keeps_the_target_recall() {
                     for near in near {
                         if search.may_improve(&near) {
                             *looked_at += 1;
-                            search.look(&near, &joint.bytes(near.cluster as usize), None);
+                            search.scan_cluster(&near, &joint.bytes(near.cluster as usize), None);
                         }
                     }
                 }
@@ -189,7 +191,7 @@ fn large_joined_index_keeps_its_recall_through_the_graph_under_every_kind_of_fil
     });
     let queries: Vec<Vec<f32>> = held_out.collect();
     let (made, parts) = (make(EuclideanSquared, &vectors, 64), [vectors]);
-    let joint = Joint::new(&made.space, RowCodeBits::Eight, &[&made], None).expect("few rows");
+    let joint = JointIndex::new(&made.space, RowCodeBits::Eight, &[&made], None).expect("few rows");
     assert!(joint.clusters().graph().is_some());
     // Runs of 1,000 rows follow the clumps; single rows do not.
     for (one_in, run) in [
@@ -209,10 +211,10 @@ fn large_joined_index_keeps_its_recall_through_the_graph_under_every_kind_of_fil
         );
         let partial = (one_in == 4).then(|| partial(&joint, &filters));
         let mut ways = vec![
-            (&joint, Matching::Rows(&test)),
-            (&joint, Matching::Slots(&slots)),
+            (&joint, ScanFilter::Rows(&test)),
+            (&joint, ScanFilter::Slots(&slots)),
         ];
-        ways.extend(partial.as_ref().map(|partial| (partial, Matching::All)));
+        ways.extend(partial.as_ref().map(|partial| (partial, ScanFilter::All)));
         let (mut hits, mut bytes) = (vec![0; ways.len()], vec![0; ways.len()]);
         for query in &queries {
             let expected = nearest(EuclideanSquared, &parts, query, &filters);
@@ -242,7 +244,7 @@ fn deviation_of_requantized_codes_covers_their_error() {
     let vector = |row: u32| &vectors[row as usize * DIMS..][..DIMS];
     for bits in [RowCodeBits::Four, RowCodeBits::Eight] {
         let made = make_with(bits, None, EuclideanSquared, &vectors, DIMS);
-        let joint = Joint::new(&made.space, bits, &[&made], None).expect("few rows");
+        let joint = JointIndex::new(&made.space, bits, &[&made], None).expect("few rows");
         let squared_error = |row: u32| {
             let neighbour = vector(row ^ 1);
             let query = CodeQuery::new(joint.space(), neighbour).for_requantized();
@@ -260,7 +262,7 @@ fn deviation_of_requantized_codes_covers_their_error() {
 #[test]
 fn partial_index_without_rows_finds_nothing() {
     let Sample { queries, made, .. } = sample(EuclideanSquared);
-    let joint = Joint::new(&made.space, RowCodeBits::Eight, &[made, made], None);
+    let joint = JointIndex::new(&made.space, RowCodeBits::Eight, &[made, made], None);
     let joint = joint.expect("few rows");
     let partial = joint.partial(&mut []);
     assert_eq!(partial.clusters().clusters_near_matching(10, 0, MISSED), 0);
@@ -281,7 +283,8 @@ fn joined_indexes_with_one_enormous_vector_find_the_nearest_rows() {
     let [one, other] = &parts
         .each_ref()
         .map(|part| make(EuclideanSquared, part, DIMS));
-    let joint = Joint::new(&one.space, RowCodeBits::Eight, &[one, other], None).expect("few rows");
+    let joint =
+        JointIndex::new(&one.space, RowCodeBits::Eight, &[one, other], None).expect("few rows");
     for one_in in [1, 10] {
         let filters =
             [one, other].map(|made| bitmap(made.clusters.rows(), |row| row % one_in == 0));
@@ -314,7 +317,7 @@ fn clusters_of_joined_rows_are_taken_over_and_new_rows_go_into_them() {
         .map(|part| make(EuclideanSquared, part, DIMS));
     let [one, other] = [&made[0], &made[1]];
     let bits = RowCodeBits::Eight;
-    let trained = Joint::new(&one.space, bits, &[one, other], None).expect("few rows");
+    let trained = JointIndex::new(&one.space, bits, &[one, other], None).expect("few rows");
     let known = trained.assignment();
     assert!(known.suits(ROWS, ROWS, one.space.padded_dims()));
     assert!(!known.suits(ROWS / 3, ROWS, one.space.padded_dims()));
@@ -323,7 +326,7 @@ fn clusters_of_joined_rows_are_taken_over_and_new_rows_go_into_them() {
     let filters = [one, other].map(|made| bitmap(made.clusters.rows(), |_| true));
     for (assignment, what) in [(&known, "all"), (&partly, "some")] {
         // Centroids do not depend on where the space is centred.
-        let joint = Joint::new(&other.space, bits, &[one, other], Some(assignment));
+        let joint = JointIndex::new(&other.space, bits, &[one, other], Some(assignment));
         let joint = joint.expect("few rows");
         assert_eq!(joint.clusters().rows(), ROWS);
         let again = joint.assignment().clusters;

@@ -1,13 +1,13 @@
 //! Tests of search with a slot filter.
 
-use super::{DIMS, Made, ROWS, Sample, bitmap, is_in, sample, search, searched};
+use super::{DIMS, ROWS, Sample, TestIndex, bitmap, is_in, sample, search, searched};
 use crate::types::DistanceMetric::EuclideanSquared;
-use crate::vector::ivf::{Candidate, Matching, Place, Search, SlotFilter};
+use crate::vector::ivf::{Candidate, RowSlot, ScanFilter, Search, SlotFilter};
 
 /// Searches one index with a slot filter.
-fn pick(made: &Made, query: &[f32], most: usize, filter: &[u64]) -> Vec<Candidate> {
+fn pick(made: &TestIndex, query: &[f32], most: usize, filter: &[u64]) -> Vec<Candidate> {
     let rows = made.rows.as_chunks::<4>().0;
-    let places = rows.iter().zip(0..).map(|(row, slot)| Place {
+    let places = rows.iter().zip(0..).map(|(row, slot)| RowSlot {
         slot,
         row: u32::from_le_bytes(*row),
     });
@@ -18,10 +18,10 @@ fn pick(made: &Made, query: &[f32], most: usize, filter: &[u64]) -> Vec<Candidat
     );
     let mut search = Search::new(vec![searched(made, query, matching)], most);
     while let Some(near) = search.clusters() {
-        search.look_through(
+        search.scan_clusters(
             &near,
             |cluster| made.bytes(cluster),
-            Matching::Slots(&slots),
+            ScanFilter::Slots(&slots),
         );
     }
     search.finish()

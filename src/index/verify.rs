@@ -16,7 +16,7 @@ use crate::types::AttrId;
 /// Verifies the column, dictionary and posting lists of an index against the rows.
 ///
 /// Posting lists are compared through a per-row sum of value hashes. Errors: `Internal` on a mismatch; from reading.
-pub fn prove(
+pub fn verify(
     index: &AttributeIndex,
     chunks: &[RecordBatch],
     attr: AttrId,
@@ -24,15 +24,15 @@ pub fn prove(
 ) -> Result<()> {
     let columns = Chunks::of(chunks, attr);
     if columns.n_rows != index.n_rows() {
-        return Err(unproved("rows"));
+        return Err(mismatch("rows"));
     }
-    let keys = prove_lists(index, &columns, pages)?;
-    prove_column(index, &columns, &keys, pages)?;
-    prove_missing(index, &columns, pages)
+    let keys = verify_lists(index, &columns, pages)?;
+    verify_column(index, &columns, &keys, pages)?;
+    verify_missing(index, &columns, pages)
 }
 
 /// Verifies the posting lists; returns the value hashes by ordinal.
-fn prove_lists(index: &AttributeIndex, columns: &Chunks<'_>, pages: &Pages) -> Result<Vec<u64>> {
+fn verify_lists(index: &AttributeIndex, columns: &Chunks<'_>, pages: &Pages) -> Result<Vec<u64>> {
     let Some(dictionary) = &index.dictionary else {
         return Ok(Vec::new());
     };
@@ -45,7 +45,7 @@ fn prove_lists(index: &AttributeIndex, columns: &Chunks<'_>, pages: &Pages) -> R
         dictionary.walk(block, &KeyRange::all(), pages, |key, entry| {
             let ascends = last.as_deref().is_none_or(|last| last < key);
             if !ascends || entry.ordinal as usize != hashes.len() {
-                return Err(unproved("order of values"));
+                return Err(mismatch("order of values"));
             }
             last = Some(key.to_vec());
             let hash = xxh3_64(key);
@@ -55,7 +55,7 @@ fn prove_lists(index: &AttributeIndex, columns: &Chunks<'_>, pages: &Pages) -> R
                     *sum = sum.wrapping_add(hash);
                     Ok(())
                 }
-                None => Err(unproved("row of a value")),
+                None => Err(mismatch("row of a value")),
             };
             match entry.list {
                 List::Inline(bytes) => postings::each_varint(bytes, entry.count, add)?,
@@ -81,7 +81,7 @@ fn prove_lists(index: &AttributeIndex, columns: &Chunks<'_>, pages: &Pages) -> R
         })?;
     }
     if hashes.len() != dictionary.n_values() as usize {
-        return Err(unproved("number of values"));
+        return Err(mismatch("number of values"));
     }
     let mut own = Vec::new();
     columns.each_row(|row, column, slots| {
@@ -93,14 +93,14 @@ fn prove_lists(index: &AttributeIndex, columns: &Chunks<'_>, pages: &Pages) -> R
         let expected = own.iter().fold(0_u64, |sum, hash| sum.wrapping_add(*hash));
         match sums.get(row) == Some(&expected) {
             true => Ok(()),
-            false => Err(unproved("rows of values")),
+            false => Err(mismatch("rows of values")),
         }
     })?;
     Ok(hashes)
 }
 
 /// Verifies the column, through the dictionary's hashes if it holds ordinals.
-fn prove_column(
+fn verify_column(
     index: &AttributeIndex,
     columns: &Chunks<'_>,
     hashes: &[u64],
@@ -135,12 +135,12 @@ fn prove_column(
         };
         match found == expected {
             true => Ok(()),
-            false => Err(unproved("column")),
+            false => Err(mismatch("column")),
         }
     })
 }
 
-fn prove_missing(index: &AttributeIndex, columns: &Chunks<'_>, pages: &Pages) -> Result<()> {
+fn verify_missing(index: &AttributeIndex, columns: &Chunks<'_>, pages: &Pages) -> Result<()> {
     let n_rows = index.n_rows();
     let mut words = vec![0; n_rows.div_ceil(64)];
     let mut rows = Rows {
@@ -167,12 +167,12 @@ fn prove_missing(index: &AttributeIndex, columns: &Chunks<'_>, pages: &Pages) ->
         });
     match same {
         true => Ok(()),
-        false => Err(unproved("rows without a value")),
+        false => Err(mismatch("rows without a value")),
     }
 }
 
-pub(super) fn unproved(what: &str) -> Error {
+pub(super) fn mismatch(what: &str) -> Error {
     Error::internal(format!(
-        "an attribute index does not read back: {what}: expected what was written, found other"
+        "attribute index failed verification: mismatch in {what}"
     ))
 }

@@ -8,7 +8,7 @@ use crate::filter::parse;
 use crate::types::filter::Filter;
 use crate::types::limits::{FILTER_DEPTH_MAX, FILTER_TEXT_BYTES_MAX};
 
-fn parse_text(text: &str) -> Result<Filter> {
+fn parse_sql(text: &str) -> Result<Filter> {
     parse(&json!(text))
 }
 
@@ -37,7 +37,7 @@ fn text_matches_no_missing_value_but_by_is_null() {
         ("NOT NOT a < 1", json!(["a", "Lt", 1])),
     ] {
         assert_eq!(
-            parse_text(text).expect(text),
+            parse_sql(text).expect(text),
             of_present(&expected),
             "{text}"
         );
@@ -61,7 +61,7 @@ fn text_matches_no_missing_value_but_by_is_null() {
         ),
     ] {
         let expected = parse(&expected).expect("a legal filter");
-        assert_eq!(parse_text(text).expect(text), expected, "{text}");
+        assert_eq!(parse_sql(text).expect(text), expected, "{text}");
     }
 }
 
@@ -118,7 +118,7 @@ fn text_of_table_is_the_filter_that_json_says() {
             json!(["Or", [["Not", ["a", "NotEq", 1]], ["Not", ["b", "Lt", 2]]]]),
         ),
     ] {
-        let found = parse_text(text).unwrap_or_else(|error| panic!("{text}: {error}"));
+        let found = parse_sql(text).unwrap_or_else(|error| panic!("{text}: {error}"));
         assert_eq!(found, parse(&expected).expect("a legal filter"), "{text}");
     }
 }
@@ -144,20 +144,20 @@ fn text_that_is_no_filter_is_malformed_where_it_breaks() {
             "a = 1-2",
             "at byte 5: expected `AND`, `OR` or the end, found `-2`",
         ),
-        ("a ; b", "at byte 2: found `;`, which means nothing"),
+        ("a ; b", "at byte 2: unexpected character `;`"),
         ("a LIKE 'x'", "at byte 2: expected an operator"),
         (
             "AND = 1",
             "at byte 0: expected the name of an attribute, found `AND`",
         ),
         ("ANY a = 1", "`<`, `<=`, `>` or `>=` after `ANY`"),
-        ("a IN (1, (2))", "expected a value that is no list"),
+        ("a IN (1, (2))", "expected a scalar value"),
         ("a IN 1", "expected `(`, found `1`"),
         ("a IN (1, 'x')", "expected values of one type"),
         ("a IN (NULL)", "none of them null"),
         ("a IS 1", "expected `NULL`, found `1`"),
     ] {
-        let error = parse_text(text).expect_err(text);
+        let error = parse_sql(text).expect_err(text);
         assert_eq!(error.kind(), ErrorKind::Malformed, "{text}: {error}");
         assert!(error.message().contains(expected), "{text}: {error}");
     }
@@ -166,7 +166,7 @@ fn text_that_is_no_filter_is_malformed_where_it_breaks() {
 #[test]
 fn text_beyond_its_limits_is_refused() {
     let nested = |n: usize| format!("{}a=1{}", "(".repeat(n), ")".repeat(n));
-    assert!(parse_text(&nested(FILTER_DEPTH_MAX / 2 - 2)).is_ok());
+    assert!(parse_sql(&nested(FILTER_DEPTH_MAX / 2 - 2)).is_ok());
     let long = format!("a = '{}'", "x".repeat(FILTER_TEXT_BYTES_MAX));
     for text in [
         nested(FILTER_DEPTH_MAX),
@@ -174,7 +174,7 @@ fn text_beyond_its_limits_is_refused() {
         nested(30_000),
         long,
     ] {
-        let error = parse_text(&text).expect_err("too much");
+        let error = parse_sql(&text).expect_err("too much");
         assert_eq!(error.kind(), ErrorKind::InvalidRequest, "{error}");
     }
 }
@@ -182,6 +182,6 @@ fn text_beyond_its_limits_is_refused() {
 proptest::proptest! {
     #[test]
     fn text_of_any_characters_never_panics(text in "([a-z'\"()=<>!,. 0-9é-]|AND|OR|NOT|IN|NULL| ){0,24}") {
-        let _ = parse_text(&text);
+        let _ = parse_sql(&text);
     }
 }

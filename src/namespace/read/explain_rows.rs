@@ -6,18 +6,18 @@ use super::source::Source;
 use super::totals;
 use crate::error::Result;
 use crate::query::BoundTotals;
-use crate::query::reply::{Found, Total};
-use crate::query::request::{Aggregate, Ask, Fold, Paging};
+use crate::query::reply::{SubqueryResult, Total};
+use crate::query::request::{Aggregate, Fold, Paging, Subquery};
 
 /// Annotates result rows with the index of their subquery and the number of rows its filter excluded, which takes a separate
 /// count query. Errors: as for a query. Cancel safe.
 pub(super) async fn complete(
     source: &Source,
     at: usize,
-    ask: &Ask,
-    found: &mut Found,
+    ask: &Subquery,
+    found: &mut SubqueryResult,
 ) -> Result<()> {
-    let (Ask::Rows(query), Found::Rows(rows)) = (ask, found) else {
+    let (Subquery::Rows(query), SubqueryResult::Rows(rows)) = (ask, found) else {
         return Ok(());
     };
     let filtered_out = match &query.filter {
@@ -34,7 +34,7 @@ pub(super) async fn complete(
             let count = BoundTotals::bind(&count, &source.schema)?;
             let counted = totals::run(source, &Arc::new(count)).await?.found;
             let matching = match counted {
-                Found::Totals(totals) => match totals.first() {
+                SubqueryResult::Totals(totals) => match totals.first() {
                     Some((_, Total::Integer(count))) => u64::try_from(*count).unwrap_or(0),
                     _ => 0,
                 },

@@ -2,17 +2,17 @@
 
 use std::fmt::Write;
 
-use super::choose::{Wanted, choose};
+use super::choose::{FilterUse, choose};
 use super::lost::of_segment;
-use super::near::{self, Way};
-use super::question::Bound;
+use super::near::{self, Strategy};
+use super::question::BoundSubquery;
 use super::scan;
 use super::source::{Part, Source};
 use crate::error::Result;
 use crate::filter::{BoundFilter, Verdict};
 use crate::query::order::{BoundOrder, OrderBy};
-use crate::query::reply::Found;
-use crate::query::request::{FuseBy, Questions};
+use crate::query::reply::SubqueryResult;
+use crate::query::request::{FuseBy, QueryRequest};
 use crate::query::{BoundQuery, BoundRank};
 use crate::types::WalSeq;
 
@@ -23,9 +23,9 @@ const SEGMENTS_NAMED_MAX: usize = 100;
 pub(super) async fn of(
     source: &Source,
     seq: WalSeq,
-    request: &Questions,
-    bound: &[Bound],
-) -> Result<Found> {
+    request: &QueryRequest,
+    bound: &[BoundSubquery],
+) -> Result<SubqueryResult> {
     let mut text = String::new();
     let tail: usize = source.tail.chunks.iter().map(|chunk| chunk.len()).sum();
     line(
@@ -42,10 +42,10 @@ pub(super) async fn of(
         line(
             &mut text,
             0,
-            format_args!("query {number}: {}", what(source, bound)),
+            format_args!("query {number}: {}", describe_subquery(source, bound)),
         );
         let filter = filter_of(bound);
-        let (parts, looked) = scan::divided(source, filter);
+        let (parts, stats) = scan::prune_segments(source, filter);
         match filter {
             None => line(&mut text, 1, format_args!("filter: none")),
             Some(_) => line(
@@ -62,8 +62,8 @@ pub(super) async fn of(
         for (part, verdict) in parts.iter().take(SEGMENTS_NAMED_MAX) {
             let segment = part.reader.segment();
             let how = async {
-                let filtered = how(part, *verdict, bound).await?;
-                let compared = how_compared(part, bound).await?;
+                let filtered = describe_filter(part, *verdict, bound).await?;
+                let compared = describe_vector_search(part, bound).await?;
                 Ok(format!("{filtered}{compared}"))
             };
             let how = how.await.map_err(|error| of_segment(error, segment))?;
@@ -85,10 +85,7 @@ pub(super) async fn of(
         line(
             &mut text,
             1,
-            format_args!(
-                "passed over by statistics: {} segments",
-                looked.segments_pruned
-            ),
+            format_args!("pruned by statistics: {} segments", stats.segments_pruned),
         );
     }
     if let Some(fuse) = &request.fuse {
@@ -107,24 +104,26 @@ pub(super) async fn of(
             ),
         );
     }
-    Ok(Found::Plan(text))
+    Ok(SubqueryResult::Plan(text))
 }
 
 /// Describes a segment's filter plan and its cost inputs.
-async fn how(part: &Part, verdict: Verdict, bound: &Bound) -> Result<String> {
+async fn describe_filter(part: &Part, verdict: Verdict, bound: &BoundSubquery) -> Result<String> {
     let filter = filter_of(bound).filter(|_| verdict != Verdict::Always);
     let (filter, wanted) = match (filter, bound) {
-        (None, _) | (_, Bound::Recall(_)) => return Ok("no row needs the filter".to_owned()),
-        (Some(filter), Bound::Rows(query)) => (filter, Wanted::Rows(query)),
-        (Some(filter), Bound::Totals(totals)) => (filter, Wanted::Totals(totals)),
+        (None, _) | (_, BoundSubquery::Recall(_)) => {
+            return Ok("no row needs the filter".to_owned());
+        }
+        (Some(filter), BoundSubquery::Rows(query)) => (filter, FilterUse::Rows(query)),
+        (Some(filter), BoundSubquery::Totals(totals)) => (filter, FilterUse::Totals(totals)),
     };
     let choice = choose(part, filter, wanted, part.plan).await?;
     Ok(format!("{}: {}", choice.plan.name(), choice.known))
 }
 
 /// Describes a segment's vector search strategy; empty unless the search is approximate.
-async fn how_compared(part: &Part, bound: &Bound) -> Result<String> {
-    let Bound::Rows(query) = bound else {
+async fn describe_vector_search(part: &Part, bound: &BoundSubquery) -> Result<String> {
+    let BoundSubquery::Rows(query) = bound else {
         return Ok(String::new());
     };
     let BoundRank::Vector {
@@ -141,14 +140,18 @@ async fn how_compared(part: &Part, bound: &Bound) -> Result<String> {
         return Ok("; no clusters: its vectors are compared".to_owned());
     };
     let clusters = &opened.clusters;
-    match near::way(&opened, part.live.count(), query.wanted()) {
-        Way::Compare => return Ok("; so few rows that their vectors are compared".to_owned()),
-        Way::LookUp => return Ok("; so few rows that the code of each is looked up".to_owned()),
-        Way::LookThrough => {}
+    match near::strategy(&opened, part.live.count(), query.wanted()) {
+        Strategy::ExactScan => {
+            return Ok("; so few rows that their vectors are compared".to_owned());
+        }
+        Strategy::CodesByRow => {
+            return Ok("; so few rows that the code of each is looked up".to_owned());
+        }
+        Strategy::ProbeClusters => {}
     }
     let n_near = clusters.clusters_near(query.wanted() as f64, part.missed(attribute));
     Ok(format!(
-        "; {n_near} of {} clusters are looked into if all rows match",
+        "; {n_near} of {} clusters are probed if all rows match",
         clusters.len()
     ))
 }
@@ -158,19 +161,19 @@ fn line(text: &mut String, depth: usize, args: std::fmt::Arguments<'_>) {
     let _ = writeln!(text, "{:indent$}{args}", "", indent = 2 * depth);
 }
 
-fn filter_of(bound: &Bound) -> Option<&BoundFilter> {
+fn filter_of(bound: &BoundSubquery) -> Option<&BoundFilter> {
     match bound {
-        Bound::Rows(query) => query.filter.as_ref(),
-        Bound::Totals(totals) => totals.filter.as_ref(),
-        Bound::Recall(_) => None,
+        BoundSubquery::Rows(query) => query.filter.as_ref(),
+        BoundSubquery::Totals(totals) => totals.filter.as_ref(),
+        BoundSubquery::Recall(_) => None,
     }
 }
 
-fn what(source: &Source, bound: &Bound) -> String {
+fn describe_subquery(source: &Source, bound: &BoundSubquery) -> String {
     match bound {
-        Bound::Totals(_) => "numbers over the rows".to_owned(),
-        Bound::Recall(_) => "recall".to_owned(),
-        Bound::Rows(query) => format!(
+        BoundSubquery::Totals(_) => "aggregates".to_owned(),
+        BoundSubquery::Recall(_) => "recall".to_owned(),
+        BoundSubquery::Rows(query) => format!(
             "{}, {} rows after {}, {} attributes, {} computed",
             ranking(source, query),
             query.limit,
@@ -202,7 +205,7 @@ fn ranking(source: &Source, query: &BoundQuery) -> String {
         }
         BoundRank::Order(order) => {
             let per = if order.per.is_some() {
-                ", alike rows limited"
+                ", limited per group"
             } else {
                 ""
             };
@@ -214,7 +217,7 @@ fn ranking(source: &Source, query: &BoundQuery) -> String {
 fn ordering(order: &BoundOrder) -> String {
     match (&order.by, order.by_id()) {
         (OrderBy::Score(score), _) if score.is_found_by_text() => {
-            "by score, from the lists of the query's tokens".to_owned()
+            "by score, from the posting lists of the query's tokens".to_owned()
         }
         (OrderBy::Score(_), _) => "by score, every row that passes the filter is scored".to_owned(),
         (OrderBy::Keys(_), Some(_)) => "by id, in the order of the segments".to_owned(),

@@ -95,7 +95,7 @@ impl<'a> Lexer<'a> {
     }
 
     /// Consumes a required symbol. Errors: `Malformed` if another token comes next.
-    pub(super) fn want_sign(&mut self, sign: &str) -> Result<()> {
+    pub(super) fn expect_sign(&mut self, sign: &str) -> Result<()> {
         if self.take_sign(sign)? {
             return Ok(());
         }
@@ -150,9 +150,8 @@ impl<'a> Lexer<'a> {
             }
             other => {
                 let sign = SIGNS.into_iter().find(|sign| rest.starts_with(sign));
-                let sign = sign.ok_or_else(|| {
-                    self.malformed(&format!("found `{other}`, which means nothing"))
-                })?;
+                let sign =
+                    sign.ok_or_else(|| self.malformed(&format!("unexpected character `{other}`")))?;
                 Ok((Token::Sign(sign), sign.len()))
             }
         }

@@ -6,25 +6,25 @@ use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::list::{Block, List};
-use super::{Place, Postings, TextIndex};
+use super::{ListLocation, Postings, TextIndex};
 use crate::error::Result;
 use crate::index::dictionary::KeyRange;
-use crate::index::prove::unproved;
+use crate::index::verify::mismatch;
 
 /// Verifies all postings against the tokenizer's output, the field lengths against the term frequencies, and the block bounds.
 /// `file` is the index file; `expected` holds the sum of each row's token hashes.
 ///
 /// Errors: `Internal` on a mismatch; from reading.
-pub fn prove_text(index: &TextIndex, expected: &[u64], file: &Bytes) -> Result<()> {
+pub fn verify_text(index: &TextIndex, expected: &[u64], file: &Bytes) -> Result<()> {
     let part = |range: Range<u64>| {
         let range = range.start as usize..range.end as usize;
         match range.end <= file.len() && range.start <= range.end {
             true => Ok(file.slice(range)),
-            false => Err(unproved("length of the file")),
+            false => Err(mismatch("length of the file")),
         }
     };
     let lengths = part(index.lengths())?;
-    let none = Postings::open(index, super::Found::default(), &[], lengths)?;
+    let none = Postings::open(index, super::TermInfos::default(), &[], lengths)?;
     // Each row's hash sum and token count according to the lists.
     let mut found = vec![(0_u64, 0_u32); index.n_rows()];
     let mut n_tokens = 0;
@@ -38,7 +38,7 @@ pub fn prove_text(index: &TextIndex, expected: &[u64], file: &Bytes) -> Result<(
         dictionary.walk_in(at, &KeyRange::all(), &bytes, |key, entry| {
             let ascends = last.as_deref().is_none_or(|last| last < key);
             if !ascends || dictionary.block_of(key) != Some(at) || entry.ordinal != n_tokens {
-                return Err(unproved("order of tokens"));
+                return Err(mismatch("order of tokens"));
             }
             n_tokens += 1;
             last = Some(key.to_vec());
@@ -52,8 +52,8 @@ pub fn prove_text(index: &TextIndex, expected: &[u64], file: &Bytes) -> Result<(
         for (hash, (count, place)) in keys.into_iter().zip(places) {
             let length = |row| none.length(row);
             let list = match place {
-                Place::Here(bytes) => List::few(bytes, count, index.n_rows, length)?,
-                Place::Stored(range) => List::stored(part(range)?, count, index.n_rows)?,
+                ListLocation::Here(bytes) => List::few(bytes, count, index.n_rows, length)?,
+                ListLocation::Stored(range) => List::stored(part(range)?, count, index.n_rows)?,
             };
             for (at, head) in list.heads().iter().enumerate() {
                 list.read(at, &mut block)?;
@@ -65,29 +65,29 @@ pub fn prove_text(index: &TextIndex, expected: &[u64], file: &Bytes) -> Result<(
                             *sum = sum.wrapping_add(hash.wrapping_mul((*count).into()));
                             *counted = counted.saturating_add(*count);
                         }
-                        None => return Err(unproved("bounds of a block")),
+                        None => return Err(mismatch("bounds of a block")),
                     }
                 }
             }
         }
     }
     if n_tokens != index.n_tokens() {
-        return Err(unproved("number of tokens"));
+        return Err(mismatch("number of tokens"));
     }
     if !found.iter().map(|(sum, _)| sum).eq(expected) {
-        return Err(unproved("tokens of a text"));
+        return Err(mismatch("tokens of a text"));
     }
     let counted = found.iter().map(|(_, counted)| *counted);
     if !counted
         .clone()
         .eq((0..index.n_rows).map(|row| none.length(row)))
     {
-        return Err(unproved("length of a text"));
+        return Err(mismatch("length of a text"));
     }
     let texts = counted.clone().filter(|counted| *counted > 0).count();
     let tokens: u64 = counted.map(u64::from).sum();
     match (texts as u64, tokens) == (index.texts.into(), index.tokens) {
         true => Ok(()),
-        false => Err(unproved("sums of lengths")),
+        false => Err(mismatch("sums of lengths")),
     }
 }

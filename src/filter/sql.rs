@@ -16,7 +16,7 @@ use crate::types::limits;
 /// Parses the SQL-like filter under the request key `root`.
 ///
 /// Errors: `Malformed` for a syntax error; otherwise as [`super::parse_at`].
-pub(super) fn parse_text(root: &str, text: &str) -> Result<Filter> {
+pub(super) fn parse_sql(root: &str, text: &str) -> Result<Filter> {
     if text.len() > limits::FILTER_TEXT_BYTES_MAX {
         return Err(Error::invalid(format!(
             "`{root}`: a filter as text has at most {} bytes, found {}",
@@ -69,7 +69,7 @@ impl Parser<'_> {
         }
         if self.lexer.take_sign("(")? {
             let inner = self.any_of(depth)?;
-            self.lexer.want_sign(")")?;
+            self.lexer.expect_sign(")")?;
             return Ok(inner);
         }
         if self.lexer.take_word("ANY")? {
@@ -174,20 +174,20 @@ impl Parser<'_> {
     }
 
     fn list(&mut self) -> Result<Json> {
-        self.lexer.want_sign("(")?;
+        self.lexer.expect_sign("(")?;
         let mut items = Vec::new();
         if self.lexer.take_sign(")")? {
             return Ok(Json::Array(items));
         }
         loop {
             if matches!(self.lexer.peek(), Token::Sign("(")) {
-                return Err(self.lexer.expected("a value that is no list"));
+                return Err(self.lexer.expected("a scalar value"));
             }
             items.push(self.value()?);
             if self.lexer.take_sign(")")? {
                 return Ok(Json::Array(items));
             }
-            self.lexer.want_sign(",")?;
+            self.lexer.expect_sign(",")?;
         }
     }
 }

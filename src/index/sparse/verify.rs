@@ -6,18 +6,18 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::SparseIndex;
 use super::build::each_row;
-use super::list::{Ends, Entries, List};
+use super::list::{BlockBounds, Entries, List};
 use crate::error::Result;
 use crate::index::dictionary::{self, KeyRange};
 use crate::index::pages::Pages;
 use crate::index::postings::ListForm;
-use crate::index::prove::unproved;
+use crate::index::verify::mismatch;
 use crate::types::AttrId;
 
 /// Verifies every dimension, row, weight and weight bound against the rows.
 ///
 /// Posting lists are compared through a per-row sum of entry hashes. Errors: `Internal` on a mismatch; from reading.
-pub fn prove_sparse(
+pub fn verify_sparse(
     index: &SparseIndex,
     chunks: &[RecordBatch],
     attr: AttrId,
@@ -25,7 +25,7 @@ pub fn prove_sparse(
 ) -> Result<()> {
     let n_rows: usize = chunks.iter().map(RecordBatch::num_rows).sum();
     if n_rows != index.n_rows() {
-        return Err(unproved("rows"));
+        return Err(mismatch("rows"));
     }
     let sums = sums_of_lists(index, pages)?;
     let mut same = true;
@@ -38,7 +38,7 @@ pub fn prove_sparse(
     });
     match same {
         true => Ok(()),
-        false => Err(unproved("entries of sparse vectors")),
+        false => Err(mismatch("entries of sparse vectors")),
     }
 }
 
@@ -61,7 +61,7 @@ fn sums_of_lists(index: &SparseIndex, pages: &Pages) -> Result<Vec<u64>> {
             let ascends = last.as_deref().is_none_or(|last| last < key);
             let findable = dictionary.block_of(key) == Some(block);
             if !ascends || !findable || entry.ordinal != found || entry.count == 0 {
-                return Err(unproved("order of dimensions"));
+                return Err(mismatch("order of dimensions"));
             }
             found += 1;
             last = Some(key.to_vec());
@@ -81,7 +81,7 @@ fn sums_of_lists(index: &SparseIndex, pages: &Pages) -> Result<Vec<u64>> {
                     return Ok(true);
                 }
                 dictionary::List::Stored(ListForm::Varints, range) => range,
-                dictionary::List::Stored(..) => return Err(unproved("form of a list")),
+                dictionary::List::Stored(..) => return Err(mismatch("form of a list")),
             };
             let mut list = List::new(count, range);
             list.open(&pages.get(list.directory()?)?, n_rows)?;
@@ -90,15 +90,15 @@ fn sums_of_lists(index: &SparseIndex, pages: &Pages) -> Result<Vec<u64>> {
                 let (mut rows, mut weights) = (Vec::new(), Vec::new());
                 for block in list.blocks(at, &bytes)? {
                     entries.read_block(&block, &bytes)?;
-                    if Ends::of(entries.rows(), entries.weights()) != Some(block.ends) {
-                        return Err(unproved("ends of a block"));
+                    if BlockBounds::of(entries.rows(), entries.weights()) != Some(block.ends) {
+                        return Err(mismatch("ends of a block"));
                     }
                     rows.extend(entries.rows());
                     weights.extend(entries.weights());
                     add(&entries);
                 }
-                if Ends::of(&rows, &weights) != Some(chunk.ends) {
-                    return Err(unproved("ends of a chunk"));
+                if BlockBounds::of(&rows, &weights) != Some(chunk.ends) {
+                    return Err(mismatch("ends of a chunk"));
                 }
             }
             Ok(true)
@@ -106,6 +106,6 @@ fn sums_of_lists(index: &SparseIndex, pages: &Pages) -> Result<Vec<u64>> {
     }
     match found == dictionary.n_values() {
         true => Ok(sums),
-        false => Err(unproved("number of dimensions")),
+        false => Err(mismatch("number of dimensions")),
     }
 }

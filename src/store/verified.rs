@@ -8,7 +8,7 @@ use crate::types::Timestamp;
 
 /// The outcome of a verified read.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Proved<T> {
+pub enum VerifiedRead<T> {
     /// The decoded object.
     Found(T),
     /// The object does not exist.
@@ -18,7 +18,7 @@ pub enum Proved<T> {
     },
 }
 
-impl<T> Proved<T> {
+impl<T> VerifiedRead<T> {
     /// Returns the object, if it exists.
     pub fn found(self) -> Option<T> {
         match self {
@@ -31,11 +31,11 @@ impl<T> Proved<T> {
 /// Reads and decodes an object. Rereads it once on corruption, which may have occurred in transit.
 ///
 /// Errors: those of the store, and of `decode` on the last read. Cancel safe.
-pub async fn read_proved<T, F>(
+pub async fn read_verified<T, F>(
     key: &str,
     read: impl Fn() -> F,
     decode: impl Fn(Bytes) -> Result<T>,
-) -> Result<Proved<T>>
+) -> Result<VerifiedRead<T>>
 where
     F: Future<Output = Result<GetOutcome, StoreError>>,
 {
@@ -45,9 +45,11 @@ where
             // A corrupt object that has since vanished must not look as if it never existed.
             (GetOutcome::Missing { .. }, Some(damage)) => return Err(damage),
             (GetOutcome::Missing { store_date }, None) => {
-                return Ok(Proved::Missing { store_date });
+                return Ok(VerifiedRead::Missing { store_date });
             }
-            (GetOutcome::Found(found), Some(_)) => return decode(found.bytes).map(Proved::Found),
+            (GetOutcome::Found(found), Some(_)) => {
+                return decode(found.bytes).map(VerifiedRead::Found);
+            }
             (GetOutcome::Found(found), None) => found.bytes,
         };
         match decode(bytes) {
@@ -55,11 +57,11 @@ where
                 tracing::warn!(
                     object_key = %key,
                     error = %error.chain(),
-                    "object does not prove itself, it is read once more"
+                    "checksum mismatch, rereading object"
                 );
                 damage = Some(error);
             }
-            decoded => return decoded.map(Proved::Found),
+            decoded => return decoded.map(VerifiedRead::Found),
         }
     }
 }
@@ -71,7 +73,7 @@ mod tests {
     use super::*;
     use crate::error::Error;
     use crate::store::Bucket;
-    use crate::store::fault::{FaultRates, Faulty, ReadFault};
+    use crate::store::fault::{FaultLayer, FaultRates, ReadFault};
     use crate::store::object::ObjectBucket;
 
     fn decode(bytes: Bytes) -> Result<Bytes> {
@@ -88,8 +90,8 @@ mod tests {
             .put("k", Bytes::from_static(b"whole"))
             .await
             .expect("a put");
-        let faulty = Faulty::new(inner, FaultRates::default(), 0);
-        let read = async || read_proved("k", || faulty.get("k"), decode).await;
+        let faulty = FaultLayer::new(inner, FaultRates::default(), 0);
+        let read = async || read_verified("k", || faulty.get("k"), decode).await;
         faulty.script_reads([(1, ReadFault::Flip(0))]);
         let found = read().await.expect("the second read").found();
         assert_eq!(found.as_deref(), Some(b"whole".as_slice()));
@@ -102,7 +104,7 @@ mod tests {
             read().await.expect_err("refused").code(),
             "store_unavailable"
         );
-        let missing = read_proved("none", || faulty.get("none"), decode).await;
+        let missing = read_verified("none", || faulty.get("none"), decode).await;
         assert_eq!(missing.expect("an answer").found(), None);
     }
 
@@ -112,14 +114,14 @@ mod tests {
         let read = async || {
             reads.set(reads.get() + 1);
             Ok(match reads.get() {
-                1 => GetOutcome::Found(crate::store::Fetched {
+                1 => GetOutcome::Found(crate::store::ObjectData {
                     bytes: Bytes::from_static(b"bad"),
                     store_date: None,
                 }),
                 _ => GetOutcome::Missing { store_date: None },
             })
         };
-        let error = read_proved("k", read, decode).await.expect_err("damaged");
+        let error = read_verified("k", read, decode).await.expect_err("damaged");
         assert_eq!(error.kind(), ErrorKind::Corrupted);
         assert_eq!(reads.get(), 2);
     }

@@ -5,13 +5,13 @@ const QUERY_MAX: usize = crate::types::limits::PATTERN_BYTES_MAX;
 
 /// A query and its maximum number of substitutions, insertions and deletions.
 #[derive(Debug)]
-pub(super) struct Near {
+pub(super) struct FuzzyMatcher {
     query: Vec<char>,
     edits: u16,
     fold_case: bool,
 }
 
-impl Near {
+impl FuzzyMatcher {
     pub(super) fn new(query: &str, edits: u8, fold_case: bool) -> Self {
         let query = match fold_case {
             true => query.to_lowercase(),
@@ -59,7 +59,7 @@ impl Near {
 
 #[cfg(test)]
 mod tests {
-    use super::Near;
+    use super::FuzzyMatcher;
 
     /// Reference Levenshtein distance.
     fn distance(a: &[char], b: &[char]) -> usize {
@@ -80,7 +80,7 @@ mod tests {
         ];
         for text in texts {
             for (edits, fold_case) in [(0, false), (1, false), (2, false), (1, true)] {
-                let near = Near::new("turbo", edits, fold_case);
+                let near = FuzzyMatcher::new("turbo", edits, fold_case);
                 let text = if fold_case {
                     text.to_lowercase()
                 } else {

@@ -2,9 +2,9 @@
 
 /// A seeded splitmix64 generator.
 #[derive(Debug)]
-pub(super) struct Chance(u64);
+pub(super) struct SplitMix64(u64);
 
-impl Chance {
+impl SplitMix64 {
     pub(super) fn new(seed: u64) -> Self {
         Self(seed)
     }

@@ -14,7 +14,7 @@ use super::clock::within_ms;
 
 /// Limits on permits and waiters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct TurnLimits {
+pub struct SemaphoreLimits {
     /// Total permits.
     pub total: usize,
     /// Maximum permits per key, so that a key that never releases cannot starve the others.
@@ -27,7 +27,7 @@ pub struct TurnLimits {
 
 /// The reason a permit was not granted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum NoTurn {
+pub enum Rejection {
     /// The key is at its limit.
     KeyBusy,
     /// All permits are in use.
@@ -36,128 +36,128 @@ pub enum NoTurn {
 
 /// A fair semaphore, shared by clones.
 #[derive(Debug, Clone)]
-pub struct FairTurns(Arc<Shared>);
+pub struct FairSemaphore(Arc<Inner>);
 
 #[derive(Debug)]
-struct Shared {
-    limits: TurnLimits,
-    book: Mutex<Book>,
+struct Inner {
+    limits: SemaphoreLimits,
+    state: Mutex<State>,
 }
 
 /// A permit, released on drop.
-#[must_use = "the turn is given back when it is dropped"]
-pub struct Turn {
-    turns: FairTurns,
+#[must_use = "the permit is released when dropped"]
+pub struct FairPermit {
+    semaphore: FairSemaphore,
     key: u64,
 }
 
-impl fmt::Debug for Turn {
+impl fmt::Debug for FairPermit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Turn")
+        f.debug_struct("FairPermit")
             .field("key", &self.key)
             .finish_non_exhaustive()
     }
 }
 
-impl Drop for Turn {
+impl Drop for FairPermit {
     fn drop(&mut self) {
-        self.turns.0.book.lock().give_back(self.key);
-        self.turns.hand_out();
+        self.semaphore.0.state.lock().release(self.key);
+        self.semaphore.grant_to_waiters();
     }
 }
 
-impl FairTurns {
+impl FairSemaphore {
     /// Creates a semaphore.
-    pub fn new(limits: TurnLimits) -> Self {
-        let book = Mutex::new(Book {
+    pub fn new(limits: SemaphoreLimits) -> Self {
+        let state = Mutex::new(State {
             free: limits.total,
-            ..Book::default()
+            ..State::default()
         });
-        Self(Arc::new(Shared { limits, book }))
+        Self(Arc::new(Inner { limits, state }))
     }
 
     /// Acquires a permit for `key`. Cancel safe: no permit is taken.
     ///
-    /// Errors: [`NoTurn`] on timeout or queue overflow.
-    pub async fn take(&self, key: u64) -> Result<Turn, NoTurn> {
+    /// Errors: [`Rejection`] on timeout or queue overflow.
+    pub async fn take(&self, key: u64) -> Result<FairPermit, Rejection> {
         let limits = &self.0.limits;
         let (ticket, given) = {
-            let mut book = self.0.book.lock();
-            if book.grant(key, limits) {
-                drop(book);
-                return Ok(self.turn(key));
+            let mut state = self.0.state.lock();
+            if state.grant(key, limits) {
+                drop(state);
+                return Ok(self.permit(key));
             }
-            if book.n_waiting >= limits.waiting && !book.make_place(key) {
-                return Err(book.why(key, limits));
+            if state.n_waiting >= limits.waiting && !state.shed_longest_queue(key) {
+                return Err(state.rejection(key, limits));
             }
-            book.wait(key)
+            state.wait(key)
         };
-        let _place = Place {
-            turns: self,
+        let _place = QueueEntry {
+            semaphore: self,
             key,
             ticket,
         };
         match within_ms(limits.wait_ms, given).await {
-            Some(Ok(turn)) => Ok(turn),
-            Some(Err(_)) | None => Err(self.0.book.lock().why(key, limits)),
+            Some(Ok(permit)) => Ok(permit),
+            Some(Err(_)) | None => Err(self.0.state.lock().rejection(key, limits)),
         }
     }
 
     /// The current number of waiters. For metrics only.
     pub fn waiting(&self) -> usize {
-        self.0.book.lock().n_waiting
+        self.0.state.lock().n_waiting
     }
 
-    fn turn(&self, key: u64) -> Turn {
-        let turns = self.clone();
-        Turn { turns, key }
+    fn permit(&self, key: u64) -> FairPermit {
+        let semaphore = self.clone();
+        FairPermit { semaphore, key }
     }
 
     /// Grants free permits to waiters.
-    fn hand_out(&self) {
+    fn grant_to_waiters(&self) {
         loop {
-            let next = self.0.book.lock().next(&self.0.limits);
+            let next = self.0.state.lock().next(&self.0.limits);
             let Some((key, waiting)) = next else {
                 return;
             };
             // Outside the lock: dropping an undelivered permit locks again to release it.
-            drop(waiting.send(self.turn(key)));
+            drop(waiting.send(self.permit(key)));
         }
     }
 }
 
 /// A queue entry, removed on drop.
-struct Place<'a> {
-    turns: &'a FairTurns,
+struct QueueEntry<'a> {
+    semaphore: &'a FairSemaphore,
     key: u64,
     ticket: u64,
 }
 
-impl Drop for Place<'_> {
+impl Drop for QueueEntry<'_> {
     fn drop(&mut self) {
-        self.turns.0.book.lock().leave(self.key, self.ticket);
+        self.semaphore.0.state.lock().leave(self.key, self.ticket);
     }
 }
 
 /// Holders and waiters, by key.
 #[derive(Debug, Default)]
-struct Book {
+struct State {
     free: usize,
     n_waiting: usize,
     next_ticket: u64,
-    keys: BTreeMap<u64, Share>,
+    keys: BTreeMap<u64, KeyState>,
 }
 
 #[derive(Debug, Default)]
-struct Share {
+struct KeyState {
     held: usize,
     /// Tickets, ascending.
-    waiting: VecDeque<(u64, oneshot::Sender<Turn>)>,
+    waiting: VecDeque<(u64, oneshot::Sender<FairPermit>)>,
 }
 
-impl Book {
+impl State {
     /// Takes a permit for a key if one is available immediately.
-    fn grant(&mut self, key: u64, limits: &TurnLimits) -> bool {
+    fn grant(&mut self, key: u64, limits: &SemaphoreLimits) -> bool {
         let held = self.keys.get(&key).map_or(0, |share| share.held);
         // No queue jumping: if permits are free, all waiters are at their key's limit.
         if self.free == 0 || held >= limits.per_key {
@@ -168,7 +168,7 @@ impl Book {
         true
     }
 
-    fn wait(&mut self, key: u64) -> (u64, oneshot::Receiver<Turn>) {
+    fn wait(&mut self, key: u64) -> (u64, oneshot::Receiver<FairPermit>) {
         let (sender, given) = oneshot::channel();
         let ticket = self.next_ticket;
         self.next_ticket += 1;
@@ -180,7 +180,7 @@ impl Book {
 
     /// Rejects the newest waiter of the longest queue, if that makes the queues more even. Source: longest queue drop,
     /// McKenney, Stochastic Fairness Queueing (1990).
-    fn make_place(&mut self, key: u64) -> bool {
+    fn shed_longest_queue(&mut self, key: u64) -> bool {
         let own = self.keys.get(&key).map_or(0, |share| share.waiting.len());
         let longest = self
             .keys
@@ -207,7 +207,7 @@ impl Book {
         self.forget_idle(key);
     }
 
-    fn give_back(&mut self, key: u64) {
+    fn release(&mut self, key: u64) {
         self.free += 1;
         if let Some(share) = self.keys.get_mut(&key) {
             share.held = share.held.saturating_sub(1);
@@ -216,14 +216,14 @@ impl Book {
     }
 
     fn forget_idle(&mut self, key: u64) {
-        let idle = |share: &Share| share.held == 0 && share.waiting.is_empty();
+        let idle = |share: &KeyState| share.held == 0 && share.waiting.is_empty();
         if self.keys.get(&key).is_some_and(idle) {
             self.keys.remove(&key);
         }
     }
 
     /// Takes a free permit for the next waiter in fair order.
-    fn next(&mut self, limits: &TurnLimits) -> Option<(u64, oneshot::Sender<Turn>)> {
+    fn next(&mut self, limits: &SemaphoreLimits) -> Option<(u64, oneshot::Sender<FairPermit>)> {
         if self.free == 0 || self.n_waiting == 0 {
             return None;
         }
@@ -239,11 +239,11 @@ impl Book {
         Some((key, sender))
     }
 
-    fn why(&self, key: u64, limits: &TurnLimits) -> NoTurn {
+    fn rejection(&self, key: u64, limits: &SemaphoreLimits) -> Rejection {
         let held = self.keys.get(&key).map_or(0, |share| share.held);
         match held >= limits.per_key && limits.per_key < limits.total {
-            true => NoTurn::KeyBusy,
-            false => NoTurn::AllBusy,
+            true => Rejection::KeyBusy,
+            false => Rejection::AllBusy,
         }
     }
 }
@@ -256,8 +256,8 @@ mod tests {
 
     const NEVER_MS: u64 = 3_600_000;
 
-    fn turns(total: usize, per_key: usize) -> FairTurns {
-        FairTurns::new(TurnLimits {
+    fn semaphore(total: usize, per_key: usize) -> FairSemaphore {
+        FairSemaphore::new(SemaphoreLimits {
             total,
             per_key,
             waiting: 100,
@@ -267,25 +267,29 @@ mod tests {
 
     /// Starts an acquisition and asserts that it has to wait.
     fn waiting<'a>(
-        turns: &'a FairTurns,
+        semaphore: &'a FairSemaphore,
         key: u64,
-    ) -> futures::future::BoxFuture<'a, Result<Turn, NoTurn>> {
-        let mut turn = turns.take(key).boxed();
-        assert!((&mut turn).now_or_never().is_none(), "{key} did not wait");
-        turn
+    ) -> futures::future::BoxFuture<'a, Result<FairPermit, Rejection>> {
+        let mut permit = semaphore.take(key).boxed();
+        assert!((&mut permit).now_or_never().is_none(), "{key} did not wait");
+        permit
     }
 
-    fn taken(turns: &FairTurns, key: u64) -> Turn {
-        let turn = turns.take(key).now_or_never().expect("no wait");
-        turn.expect("a turn")
+    fn taken(semaphore: &FairSemaphore, key: u64) -> FairPermit {
+        let permit = semaphore.take(key).now_or_never().expect("no wait");
+        permit.expect("a turn")
     }
 
     #[tokio::test]
     async fn free_turn_goes_to_the_key_that_holds_fewest_then_to_the_longest_waiting() {
-        let turns = turns(3, 3);
-        let mut held = vec![taken(&turns, 1), taken(&turns, 1), taken(&turns, 2)];
-        let mut many = [waiting(&turns, 1), waiting(&turns, 1)];
-        let mut few = [waiting(&turns, 2), waiting(&turns, 3)];
+        let semaphore = semaphore(3, 3);
+        let mut held = vec![
+            taken(&semaphore, 1),
+            taken(&semaphore, 1),
+            taken(&semaphore, 2),
+        ];
+        let mut many = [waiting(&semaphore, 1), waiting(&semaphore, 1)];
+        let mut few = [waiting(&semaphore, 2), waiting(&semaphore, 3)];
         // Keys 1 and 2 hold one permit each, key 3 none.
         drop(held.remove(0));
         let third = (&mut few[1]).now_or_never().expect("its turn");
@@ -300,16 +304,16 @@ mod tests {
         drop((first, again));
         assert!((&mut few[0]).now_or_never().is_some());
         drop((held, many, few));
-        let book = turns.0.book.lock();
-        assert_eq!((book.free, book.n_waiting, book.keys.len()), (3, 0, 0));
+        let state = semaphore.0.state.lock();
+        assert_eq!((state.free, state.n_waiting, state.keys.len()), (3, 0, 0));
     }
 
     #[tokio::test]
     async fn key_that_holds_all_it_may_leaves_the_rest_to_others() {
-        let turns = turns(2, 1);
-        let held = taken(&turns, 1);
-        let mut second = waiting(&turns, 1);
-        drop(taken(&turns, 2));
+        let semaphore = semaphore(2, 1);
+        let held = taken(&semaphore, 1);
+        let mut second = waiting(&semaphore, 1);
+        drop(taken(&semaphore, 2));
         assert!((&mut second).now_or_never().is_none());
         drop(held);
         assert!((&mut second).now_or_never().is_some());
@@ -317,36 +321,36 @@ mod tests {
 
     #[tokio::test]
     async fn wait_where_no_place_is_left_takes_that_of_who_has_most() {
-        let turns = FairTurns::new(TurnLimits {
+        let semaphore = FairSemaphore::new(SemaphoreLimits {
             total: 1,
             per_key: 1,
             waiting: 3,
             wait_ms: NEVER_MS,
         });
-        let held = taken(&turns, 1);
-        let mut many = [(); 3].map(|()| waiting(&turns, 1));
-        let refused = turns.take(1).now_or_never().expect("no place");
-        assert_eq!(refused.err(), Some(NoTurn::AllBusy));
-        let other = waiting(&turns, 2);
+        let held = taken(&semaphore, 1);
+        let mut many = [(); 3].map(|()| waiting(&semaphore, 1));
+        let refused = semaphore.take(1).now_or_never().expect("no place");
+        assert_eq!(refused.err(), Some(Rejection::AllBusy));
+        let other = waiting(&semaphore, 2);
         let last = (&mut many[2]).now_or_never().expect("it was sent away");
-        assert_eq!(last.err(), Some(NoTurn::AllBusy));
-        assert_eq!(turns.waiting(), 3);
+        assert_eq!(last.err(), Some(Rejection::AllBusy));
+        assert_eq!(semaphore.waiting(), 3);
         drop(held);
         let [first, second, _] = many;
-        for turn in [first, second, other] {
-            assert!(turn.now_or_never().expect("its turn").is_ok());
+        for permit in [first, second, other] {
+            assert!(permit.now_or_never().expect("its turn").is_ok());
         }
-        assert_eq!(turns.waiting(), 0);
+        assert_eq!(semaphore.waiting(), 0);
     }
 
     #[tokio::test]
     async fn wait_that_is_dropped_takes_no_turn() {
-        let turns = turns(1, 1);
-        let held = taken(&turns, 1);
-        drop(waiting(&turns, 2));
-        let given_and_dropped = waiting(&turns, 3);
-        let mut last = waiting(&turns, 4);
-        assert_eq!(turns.waiting(), 2);
+        let semaphore = semaphore(1, 1);
+        let held = taken(&semaphore, 1);
+        drop(waiting(&semaphore, 2));
+        let given_and_dropped = waiting(&semaphore, 3);
+        let mut last = waiting(&semaphore, 4);
+        assert_eq!(semaphore.waiting(), 2);
         drop(held);
         // Cancelled after the permit was granted.
         drop(given_and_dropped);
@@ -356,17 +360,17 @@ mod tests {
     #[tokio::test]
     async fn take_without_a_turn_in_time_or_a_place_to_wait_says_who_is_busy() {
         for (waiting, wait_ms) in [(0, NEVER_MS), (1, 1)] {
-            let turns = FairTurns::new(TurnLimits {
+            let semaphore = FairSemaphore::new(SemaphoreLimits {
                 total: 2,
                 per_key: 1,
                 waiting,
                 wait_ms,
             });
-            let _first = taken(&turns, 1);
-            assert_eq!(turns.take(1).await.err(), Some(NoTurn::KeyBusy));
-            let _second = taken(&turns, 2);
-            assert_eq!(turns.take(3).await.err(), Some(NoTurn::AllBusy));
-            assert_eq!(turns.waiting(), 0);
+            let _first = taken(&semaphore, 1);
+            assert_eq!(semaphore.take(1).await.err(), Some(Rejection::KeyBusy));
+            let _second = taken(&semaphore, 2);
+            assert_eq!(semaphore.take(3).await.err(), Some(Rejection::AllBusy));
+            assert_eq!(semaphore.waiting(), 0);
         }
     }
 }

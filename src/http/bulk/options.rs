@@ -28,7 +28,7 @@ const KNOWN: [&str; 12] = [
 
 /// Options of a bulk load.
 #[derive(Debug, Default)]
-pub(super) struct Wish {
+pub(super) struct LoadOptions {
     /// Whether to skip invalid rows instead of aborting.
     pub(super) skips: bool,
     pub(super) names: Names,
@@ -44,10 +44,10 @@ pub(super) struct Wish {
     pub(super) format: Option<String>,
 }
 
-impl Wish {
+impl LoadOptions {
     /// Parses the parameters. Errors: `InvalidRequest` naming the parameter and its valid values.
     pub(super) fn parse(parameters: Parameters, meter: &Meter) -> Result<Self> {
-        let mut wish = Self::default();
+        let mut options = Self::default();
         for (name, value) in known_only(parameters, &KNOWN)? {
             let expected = |what: &str| {
                 let value: String = value.chars().take(100).collect();
@@ -57,49 +57,49 @@ impl Wish {
             };
             match name.as_str() {
                 "on_error" => {
-                    wish.skips = match value.as_str() {
+                    options.skips = match value.as_str() {
                         "abort" => false,
                         "skip" => true,
                         _ => return Err(expected("abort or skip")),
                     }
                 }
-                "id" => wish.names.id = Some(value),
+                "id" => options.names.id = Some(value),
                 "vector" => {
-                    wish.names.renamed.insert(value, Arc::from("vector"));
+                    options.names.renamed.insert(value, Arc::from("vector"));
                 }
                 "map" => {
                     let (old, new) = value
                         .split_once('=')
                         .filter(|(old, new)| !old.is_empty() && !new.is_empty())
                         .ok_or_else(|| expected("OLD=NEW"))?;
-                    wish.names.renamed.insert(old.to_owned(), Arc::from(new));
+                    options.names.renamed.insert(old.to_owned(), Arc::from(new));
                 }
-                "number_rows" => wish.numbered = flag_of(&name, &value)?,
-                "encoding" => wish.encoding = Some(value),
+                "number_rows" => options.numbered = flag_of(&name, &value)?,
+                "encoding" => options.encoding = Some(value),
                 "decimal" => {
-                    wish.decimal = Some(match value.as_str() {
+                    options.decimal = Some(match value.as_str() {
                         "." | "point" => '.',
                         "," | "comma" => ',',
                         _ => return Err(expected("`.` or `,`")),
                     });
                 }
                 "dates" => {
-                    wish.day_first = Some(match value.as_str() {
+                    options.day_first = Some(match value.as_str() {
                         "dmy" => true,
                         "mdy" => false,
                         _ => return Err(expected("dmy or mdy")),
                     });
                 }
-                "schema" => wish.schema = parse_schema_body(value.as_bytes(), meter)?,
+                "schema" => options.schema = parse_schema_body(value.as_bytes(), meter)?,
                 "distance_metric" => {
                     let metric = DistanceMetric::parse(&value);
                     let names = DistanceMetric::ALL.map(DistanceMetric::name).join(", ");
-                    wish.metric = Some(metric.ok_or_else(|| expected(&names))?);
+                    options.metric = Some(metric.ok_or_else(|| expected(&names))?);
                 }
-                "format" => wish.format = Some(value),
-                _ => wish.is_dry = flag_of(&name, &value)?,
+                "format" => options.format = Some(value),
+                _ => options.is_dry = flag_of(&name, &value)?,
             }
         }
-        Ok(wish)
+        Ok(options)
     }
 }

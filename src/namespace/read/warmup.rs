@@ -17,10 +17,10 @@ use crate::types::{AttrId, NamespaceId};
 
 /// Warm-up jobs scheduled by one read.
 #[derive(Debug, Default)]
-pub(crate) struct Often(Mutex<Vec<Work>>);
+pub(crate) struct WarmupQueue(Mutex<Vec<WarmupJob>>);
 
 #[derive(Debug)]
-pub(super) enum Work {
+pub(super) enum WarmupJob {
     /// Loads the codes of an index into memory.
     Load(Index),
     /// Joins the codes of some indexes.
@@ -65,16 +65,16 @@ impl Index {
     }
 }
 
-impl Often {
-    pub(super) fn note(&self, work: Work) {
+impl WarmupQueue {
+    pub(super) fn note(&self, work: WarmupJob) {
         self.0.lock().push(work);
     }
 }
 
 impl Namespace {
     /// Spawns the warm-up jobs that a read scheduled. Returns immediately.
-    pub(super) fn work_for_searches(self: &Arc<Self>, source: &Source) {
-        for work in std::mem::take(&mut *source.often.0.lock()) {
+    pub(super) fn spawn_warmup(self: &Arc<Self>, source: &Source) {
+        for work in std::mem::take(&mut *source.warmup.0.lock()) {
             let namespace = Arc::clone(self);
             self.shared.tasks.spawn(async move {
                 let shared = &namespace.shared;
@@ -82,21 +82,21 @@ impl Namespace {
                 let done = tokio::select! {
                     biased;
                     () = shared.shutdown.triggered() => Ok(()),
-                    done = namespace.work_for_search(work) => done,
+                    done = namespace.run_warmup(work) => done,
                 };
                 if let Err(error) = done {
                     let error = error.chain();
-                    tracing::warn!(namespace = %namespace.name, error, "vectors could not be made faster to search");
+                    tracing::warn!(namespace = %namespace.name, error, "vector index warm-up failed");
                 }
             });
         }
     }
 
-    async fn work_for_search(&self, work: Work) -> Result<()> {
+    async fn run_warmup(&self, work: WarmupJob) -> Result<()> {
         let index = match work {
-            Work::Join(group) => return group.join(&self.shared, self.id()).await,
-            Work::Build(build) => return build.run(&self.shared.compute).await,
-            Work::Load(index) => index,
+            WarmupJob::Join(group) => return group.join(&self.shared, self.id()).await,
+            WarmupJob::Build(build) => return build.run(&self.shared.compute).await,
+            WarmupJob::Load(index) => index,
         };
         let loaded = index.load(&*self.shared.bucket, self.id()).await;
         // Evict the codes of segments that were merged away.

@@ -12,7 +12,7 @@ use crate::types::{DocId, IdRef, WalSeq};
 
 /// The location of an id in the tail.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Place {
+pub(super) enum IdLocation {
     /// A live row, by ordinal.
     Row(u64),
     /// Deleted by this entry.
@@ -20,27 +20,27 @@ pub(super) enum Place {
 }
 
 /// A row's id hash and ordinal.
-type Known = (u64, u64);
+type RowEntry = (u64, u64);
 
 #[derive(Debug, Default)]
-pub(super) struct Places {
-    rows: HashTable<Known>,
+pub(super) struct IdIndex {
+    rows: HashTable<RowEntry>,
     gone: HashTable<(DocId, WalSeq)>,
     /// Heap bytes of the ids in `gone`.
     gone_id_bytes: u64,
     hasher: RandomState,
 }
 
-impl Places {
+impl IdIndex {
     /// Looks up an id; `has` checks whether the row at an ordinal has that id.
-    pub(super) fn find(&self, id: IdRef<'_>, has: impl Fn(u64) -> bool) -> Option<Place> {
+    pub(super) fn find(&self, id: IdRef<'_>, has: impl Fn(u64) -> bool) -> Option<IdLocation> {
         let hash = self.hasher.hash_one(id);
-        let is_it = |known: &Known| known.0 == hash && has(known.1);
+        let is_it = |known: &RowEntry| known.0 == hash && has(known.1);
         if let Some((_, row)) = self.rows.find(hash, is_it) {
-            return Some(Place::Row(*row));
+            return Some(IdLocation::Row(*row));
         }
         let gone = self.gone.find(hash, |gone| gone.0.as_id_ref() == id);
-        gone.map(|(_, seq)| Place::Gone(*seq))
+        gone.map(|(_, seq)| IdLocation::Gone(*seq))
     }
 
     /// Maps an id to `row` and returns its previous row. `has` is as in `find`.
@@ -54,7 +54,7 @@ impl Places {
         if let Ok(gone) = self.gone.find_entry(hash, |gone| gone.0.as_id_ref() == id) {
             self.gone_id_bytes -= weight::id(&gone.remove().0.0);
         }
-        let is_it = |known: &Known| known.0 == hash && has(known.1);
+        let is_it = |known: &RowEntry| known.0 == hash && has(known.1);
         match self.rows.entry(hash, is_it, |known| known.0) {
             Entry::Occupied(mut known) => Some(std::mem::replace(known.get_mut(), (hash, row)).1),
             Entry::Vacant(free) => {
@@ -72,7 +72,7 @@ impl Places {
         has: impl Fn(u64) -> bool,
     ) -> Option<u64> {
         let hash = self.hasher.hash_one(id);
-        let is_it = |known: &Known| known.0 == hash && has(known.1);
+        let is_it = |known: &RowEntry| known.0 == hash && has(known.1);
         let before = self.rows.find_entry(hash, is_it).ok();
         let before = before.map(|known| known.remove().0.1);
         let is_gone = |gone: &(DocId, WalSeq)| gone.0.as_id_ref() == id;
@@ -112,7 +112,7 @@ mod tests {
 
     #[test]
     fn places_are_those_of_a_map_whatever_is_put_and_forgotten() {
-        let (mut places, mut expected) = (Places::default(), BTreeMap::new());
+        let (mut places, mut expected) = (IdIndex::default(), BTreeMap::new());
         let mut rows: Vec<DocId> = Vec::new();
         for step in 0..4_000_u64 {
             let id = match step * step % 97 {
@@ -122,22 +122,23 @@ mod tests {
             let has = |row: u64| rows.get(row as usize) == Some(&id);
             assert_eq!(places.find(id.as_id_ref(), has), expected.get(&id).copied());
             let row_before = match expected.get(&id) {
-                Some(Place::Row(row)) => Some(*row),
+                Some(IdLocation::Row(row)) => Some(*row),
                 _ => None,
             };
             if step % 3 == 0 {
                 let before = places.put_gone(id.as_id_ref(), WalSeq(step), has);
                 assert_eq!(before, row_before);
-                expected.insert(id, Place::Gone(WalSeq(step)));
+                expected.insert(id, IdLocation::Gone(WalSeq(step)));
             } else {
                 let row = rows.len() as u64;
                 assert_eq!(places.put_row(id.as_id_ref(), row, has), row_before);
-                expected.insert(id.clone(), Place::Row(row));
+                expected.insert(id.clone(), IdLocation::Row(row));
                 rows.push(id);
             }
             if step % 1_000 == 999 {
                 places.forget(WalSeq(step - 20));
-                expected.retain(|_, place| matches!(place, Place::Gone(seq) if seq.0 > step - 20));
+                expected
+                    .retain(|_, place| matches!(place, IdLocation::Gone(seq) if seq.0 > step - 20));
             }
         }
         assert!(places.memory_bytes() > 0);

@@ -22,7 +22,7 @@ pub struct Rows<'a> {
 
 /// A scan over the selected rows of several columns.
 #[derive(Debug)]
-pub struct Beside {
+pub struct ColumnScan {
     columns: Vec<Option<Arc<AttributeIndex>>>,
     rows: Arc<RowMask>,
     next: usize,
@@ -30,7 +30,7 @@ pub struct Beside {
     values: Vec<Values>,
 }
 
-impl Beside {
+impl ColumnScan {
     /// Creates a scan over scalar columns. A column the segment lacks is `None` and reads as missing.
     pub fn new(columns: Vec<Option<Arc<AttributeIndex>>>, rows: Arc<RowMask>) -> Self {
         Self {
@@ -43,7 +43,7 @@ impl Beside {
     }
 
     /// Calls `each` for the loaded blocks in row order; returns whether the scan is complete. Errors: from reading or `each`.
-    pub fn go_on(
+    pub fn resume(
         &mut self,
         pages: &mut Pages,
         mut each: impl FnMut(&Rows<'_>) -> Result<()>,

@@ -15,7 +15,7 @@ use super::read::of_segment;
 use crate::error::{Error, Result};
 use crate::filter::RowMask;
 use crate::format::{deletions, path};
-use crate::lsm::{BitmapPlace, Segment, SegmentId};
+use crate::lsm::{BitmapLocation, Segment, SegmentId};
 use crate::rows;
 use crate::segment::SegmentReader;
 use crate::types::{DocId, WalSeq};
@@ -24,26 +24,26 @@ use crate::types::{DocId, WalSeq};
 const IDS_AT_ONCE: usize = 65_536;
 
 /// A row deleted after the last flush, and the seq that deleted it.
-type Death = (u32, WalSeq);
+type PendingDelete = (u32, WalSeq);
 
 /// Cached deletions as of the newest flush seen.
 #[derive(Debug, Default)]
-pub(crate) struct Deaths(Mutex<Known>);
+pub(crate) struct DeletedRows(Mutex<DeleteCache>);
 
 #[derive(Debug, Default)]
-struct Known {
+struct DeleteCache {
     /// The flushed seq that pending deletions are relative to.
     flushed: WalSeq,
     /// The seq up to which each segment is resolved. A merge adds segments without a flush, and all entries since `flushed`
     /// must still be looked up in those.
     resolved: BTreeMap<SegmentId, WalSeq>,
-    pending: BTreeMap<SegmentId, Vec<Death>>,
+    pending: BTreeMap<SegmentId, Vec<PendingDelete>>,
     committed: BTreeMap<SegmentId, (u32, Arc<RoaringBitmap>)>,
 }
 
 /// A segment with new deletions that a flush must commit.
 #[derive(Debug, Clone)]
-pub(super) struct Changed {
+pub(super) struct SegmentDeletes {
     pub(super) segment: SegmentId,
     /// The generation of its committed deletions.
     pub(super) base: u32,
@@ -57,7 +57,7 @@ impl Namespace {
         let all = BTreeSet::new();
         let live = view
             .live_rows
-            .get_or_try_init(|| Box::pin(self.with_deaths(view, |known| known.masks(view, &all))));
+            .get_or_try_init(|| Box::pin(self.with_deletes(view, |known| known.masks(view, &all))));
         live.await.cloned()
     }
 
@@ -71,7 +71,7 @@ impl Namespace {
         left_out: &BTreeSet<SegmentId>,
     ) -> Result<Arc<[Arc<RowMask>]>> {
         // Computed for this query only: the cache must cover every segment.
-        let mut own = self.deaths.0.lock().await.since(view.state.flushed_seq);
+        let mut own = self.deletes.0.lock().await.since(view.state.flushed_seq);
         self.resolve(&mut own, view, left_out).await?;
         own.masks(view, left_out)
     }
@@ -94,8 +94,8 @@ impl Namespace {
         &self,
         view: &View,
         up_to: WalSeq,
-    ) -> Result<Vec<Changed>> {
-        let changed = |known: &Known| {
+    ) -> Result<Vec<SegmentDeletes>> {
+        let changed = |known: &DeleteCache| {
             let changed = view.state.segments.iter().filter_map(|segment| {
                 let pending = known.pending.get(&segment.id)?;
                 if !pending.iter().any(|(_, seq)| *seq <= up_to) {
@@ -103,7 +103,7 @@ impl Namespace {
                 }
                 let rows = known.gone(segment, up_to);
                 // A touched id's row may have been deleted already.
-                (rows.len() > segment.deletions.rows).then(|| Changed {
+                (rows.len() > segment.deletions.rows).then(|| SegmentDeletes {
                     segment: segment.id,
                     base: segment.deletions.generation,
                     rows,
@@ -111,16 +111,16 @@ impl Namespace {
             });
             Ok(changed.collect())
         };
-        self.with_deaths(view, changed).await
+        self.with_deletes(view, changed).await
     }
 
     /// Resolves deletions up to the view's seq and passes them to `look`.
-    async fn with_deaths<T>(
+    async fn with_deletes<T>(
         &self,
         view: &View,
-        look: impl FnOnce(&Known) -> Result<T>,
+        look: impl FnOnce(&DeleteCache) -> Result<T>,
     ) -> Result<T> {
-        let mut kept = self.deaths.0.lock().await;
+        let mut kept = self.deletes.0.lock().await;
         if kept.flushed > view.state.flushed_seq {
             // An older view is still being read: resolve it without caching.
             let mut own = kept.since(view.state.flushed_seq);
@@ -141,7 +141,7 @@ impl Namespace {
 
     async fn resolve(
         &self,
-        known: &mut Known,
+        known: &mut DeleteCache,
         view: &View,
         left_out: &BTreeSet<SegmentId>,
     ) -> Result<()> {
@@ -169,17 +169,17 @@ impl Namespace {
                     first.entry(id).or_insert(*seq);
                 }
                 if first.len() >= IDS_AT_ONCE {
-                    known.bury(std::mem::take(&mut first), &segments).await?;
+                    known.record(std::mem::take(&mut first), &segments).await?;
                 }
             }
-            known.bury(first, &segments).await?;
+            known.record(first, &segments).await?;
             let ids = segments.iter().map(|reader| reader.segment().id);
             known.resolved.extend(ids.map(|id| (id, view.seq)));
         }
         Ok(())
     }
 
-    async fn load_committed(&self, known: &mut Known, segment: &Segment) -> Result<()> {
+    async fn load_committed(&self, known: &mut DeleteCache, segment: &Segment) -> Result<()> {
         let generation = segment.deletions.generation;
         if let Some((kept, _)) = known.committed.get(&segment.id)
             && *kept == generation
@@ -197,13 +197,13 @@ impl Namespace {
     pub(super) async fn read_deletions(&self, segment: &Segment) -> Result<RoaringBitmap> {
         let (n_rows, count) = (segment.rows, segment.deletions.rows);
         match &segment.deletions.bitmap {
-            BitmapPlace::Empty => Ok(RoaringBitmap::new()),
-            BitmapPlace::Inline(text) => {
+            BitmapLocation::Empty => Ok(RoaringBitmap::new()),
+            BitmapLocation::Inline(text) => {
                 let name = path::segment_parquet(self.id(), segment.id.claim, segment.id.n);
                 let bytes = deletions::from_text(&name, text)?;
                 deletions::decode(&name, &bytes, n_rows, count)
             }
-            BitmapPlace::Stored(file) => {
+            BitmapLocation::Stored(file) => {
                 let decode = |object: &[u8]| {
                     let bitmap = deletions::open(&file.path, object)?;
                     deletions::decode(&file.path, bitmap, n_rows, count)
@@ -214,7 +214,7 @@ impl Namespace {
     }
 }
 
-impl Known {
+impl DeleteCache {
     /// Returns a copy for another flushed seq, with the committed bitmaps but no pending deletions.
     fn since(&self, flushed: WalSeq) -> Self {
         Self {
@@ -233,7 +233,7 @@ impl Known {
     }
 
     /// Looks up ids in segments and records their rows as deleted.
-    async fn bury(
+    async fn record(
         &mut self,
         first: BTreeMap<DocId, WalSeq>,
         segments: &[&SegmentReader],

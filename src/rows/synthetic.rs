@@ -58,5 +58,5 @@ pub fn of_ids(kind: IdKind, ids: &[DocId]) -> Result<RecordBatch> {
     };
     let columns = vec![id_array(kind, ids)?];
     RecordBatch::try_new(layout::arrow_schema(&schema), columns)
-        .map_err(|error| Error::internal("cannot make rows of ids").with_source(error))
+        .map_err(|error| Error::internal("cannot build a batch from ids").with_source(error))
 }

@@ -10,7 +10,7 @@ use super::clusters::VectorClusters;
 use super::columns::{self, ColumnRead};
 use super::footer::{Footer, Head};
 use crate::error::{Error, Result};
-use crate::index::{self, Indexed, Pages};
+use crate::index::{self, IndexCoverage, Pages};
 use crate::types::{AttrId, DistanceMetric, FooterRef, NamespaceSchema};
 
 /// Placeholder key in errors about files that are still being sealed.
@@ -21,7 +21,7 @@ pub(super) type TextSums = Vec<u64>;
 
 /// Reads the documents back and compares them with the rows. Decodes only the first few vectors, because sealing compares the
 /// raw bytes of all of them.
-pub(super) fn prove_documents(
+pub(super) fn verify_documents(
     file: &Bytes,
     head: Head,
     chunks: &[RecordBatch],
@@ -33,16 +33,16 @@ pub(super) fn prove_documents(
     let (vectors, others): (Vec<AttrId>, Vec<AttrId>) = columns
         .map(|column| column.attr)
         .partition(|attr| schema.vectors().iter().any(|(_, one)| one.id == *attr));
-    prove_columns(&documents, file, chunks, &others, None)?;
+    verify_columns(&documents, file, chunks, &others, None)?;
     if vectors.is_empty() {
         return Ok(());
     }
     let first: Vec<u32> = (0..documents.rows().min(VECTORS_READ)).collect();
-    prove_columns(&documents, file, chunks, &vectors, Some(&first))
+    verify_columns(&documents, file, chunks, &vectors, Some(&first))
 }
 
 /// Reads columns back, for the `first` rows or all, and compares them with the input.
-fn prove_columns(
+fn verify_columns(
     documents: &Footer,
     file: &Bytes,
     chunks: &[RecordBatch],
@@ -62,7 +62,7 @@ fn prove_columns(
             };
             let count = found.num_rows().min(chunk.num_rows());
             if found.slice(0, count) != chunk.slice(0, count) {
-                return Err(unproved("rows"));
+                return Err(mismatch("rows"));
             }
             found = found.slice(count, found.num_rows() - count);
             rest = (count < chunk.num_rows()).then(|| chunk.slice(count, chunk.num_rows() - count));
@@ -71,13 +71,13 @@ fn prove_columns(
     })?;
     match left {
         0 => Ok(()),
-        _ => Err(unproved("rows")),
+        _ => Err(mismatch("rows")),
     }
 }
 
 /// Projects a chunk onto the columns that were read back.
 fn columns_of(chunk: Option<&RecordBatch>, read: &RecordBatch) -> Result<RecordBatch> {
-    let chunk = chunk.ok_or_else(|| unproved("rows"))?;
+    let chunk = chunk.ok_or_else(|| mismatch("rows"))?;
     let (schema, read) = (chunk.schema(), read.schema());
     let places = read
         .fields()
@@ -86,11 +86,11 @@ fn columns_of(chunk: Option<&RecordBatch>, read: &RecordBatch) -> Result<RecordB
     let columns = places
         .collect::<std::result::Result<Vec<usize>, _>>()
         .and_then(|places| chunk.project(&places));
-    columns.map_err(|error| unproved("columns").with_source(error))
+    columns.map_err(|error| mismatch("columns").with_source(error))
 }
 
 /// Reads the index file back and verifies it against the rows.
-pub(super) fn prove(
+pub(super) fn verify(
     index: &Bytes,
     chunks: &[RecordBatch],
     place: &FooterRef,
@@ -100,23 +100,23 @@ pub(super) fn prove(
     let footer = Footer::open(UNNAMED, place, footer)?;
     let pages = Pages::whole(index);
     for column in footer.columns() {
-        if let Indexed::By(made) = footer.indexed(column.attr) {
-            index::prove(&made, chunks, column.attr, &pages)?;
+        if let IndexCoverage::By(made) = footer.indexed(column.attr) {
+            index::verify(&made, chunks, column.attr, &pages)?;
         }
         if let Some(made) = footer.sparse(column.attr) {
-            index::prove_sparse(made, chunks, column.attr, &pages)?;
+            index::verify_sparse(made, chunks, column.attr, &pages)?;
         }
-        prove_clusters(&footer, index, column.attr, schema.metric)?;
+        verify_clusters(&footer, index, column.attr, schema.metric)?;
     }
     for (attr, sums) in cut {
-        let made = footer.text(*attr).ok_or_else(|| unproved("texts"))?;
-        index::prove_text(made, sums, index)?;
+        let made = footer.text(*attr).ok_or_else(|| mismatch("texts"))?;
+        index::verify_text(made, sums, index)?;
     }
     Ok(())
 }
 
 /// Verifies that every row with a vector is in exactly one cluster, if the attribute has an index.
-fn prove_clusters(
+fn verify_clusters(
     footer: &Footer,
     index: &Bytes,
     attr: AttrId,
@@ -146,7 +146,7 @@ fn prove_clusters(
     let are_once = slots.is_sorted_by(|a, b| a < b);
     match are_once && slots.iter().all(has_vector) {
         true => Ok(()),
-        false => Err(unproved("rows of clusters")),
+        false => Err(mismatch("rows of clusters")),
     }
 }
 
@@ -156,11 +156,11 @@ pub(super) fn part_of(file: &Bytes, range: Range<u64>) -> Result<&[u8]> {
     start
         .zip(end)
         .and_then(|(start, end)| file.get(start..end))
-        .ok_or_else(|| unproved("length of the file"))
+        .ok_or_else(|| mismatch("length of the file"))
 }
 
-pub(super) fn unproved(what: &str) -> Error {
+pub(super) fn mismatch(what: &str) -> Error {
     Error::internal(format!(
-        "a sealed segment does not read back: {what}: expected what was written, found other"
+        "sealed segment failed read-back verification: mismatch in {what}"
     ))
 }

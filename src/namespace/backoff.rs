@@ -9,19 +9,19 @@ use super::handle::Namespace;
 use crate::runtime::clock::sleep_ms;
 
 /// Initial backoff in milliseconds. A failed attempt may cost two slots.
-const REST_MS: u64 = 1_000;
-const REST_MS_MAX: u64 = 10 * 60 * 1_000;
+const BACKOFF_MS: u64 = 1_000;
+const BACKOFF_MS_MAX: u64 = 10 * 60 * 1_000;
 
 /// Exponential backoff state.
 #[derive(Debug, Default)]
-pub(super) struct Rest {
+pub(super) struct Backoff {
     /// Earliest time of the next attempt, in monotonic milliseconds.
     not_before_ms: AtomicU64,
     /// Failures since the last success.
     failures: AtomicU32,
 }
 
-impl Rest {
+impl Backoff {
     /// Milliseconds until the next attempt may start.
     pub(super) fn left_ms(&self, now_ms: u64) -> u64 {
         let not_before_ms = self.not_before_ms.load(Ordering::Acquire);
@@ -34,10 +34,10 @@ impl Rest {
 
     pub(super) fn note_failure(&self, now_ms: u64) {
         let failures = self.failures.fetch_add(1, Ordering::AcqRel);
-        let rest_ms = REST_MS
+        let backoff_ms = BACKOFF_MS
             .saturating_mul(1 << failures.min(16))
-            .min(REST_MS_MAX);
-        self.until(now_ms.saturating_add(rest_ms));
+            .min(BACKOFF_MS_MAX);
+        self.until(now_ms.saturating_add(backoff_ms));
     }
 
     /// Delays the next attempt without counting a failure.
@@ -48,12 +48,12 @@ impl Rest {
 
 /// A per-namespace job that a single task runs in steps.
 #[derive(Debug, Default)]
-pub(super) struct Chore {
+pub(super) struct BackgroundJob {
     running: AtomicBool,
-    pub(super) rest: Rest,
+    pub(super) backoff: Backoff,
 }
 
-impl Chore {
+impl BackgroundJob {
     /// Whether a task is running the job.
     pub(super) fn is_running(&self) -> bool {
         self.running.load(Ordering::Acquire)
@@ -73,26 +73,26 @@ impl Chore {
 
 impl Namespace {
     /// Spawns a task that runs `step` until it returns `false`, respecting the backoff. Does nothing if the job is running.
-    pub(super) fn take_up(
+    pub(super) fn spawn_job(
         self: &Arc<Self>,
-        chore: fn(&Self) -> &Chore,
+        job: fn(&Self) -> &BackgroundJob,
         step: for<'a> fn(&'a Arc<Self>) -> BoxFuture<'a, bool>,
     ) {
-        if !chore(self).begin() {
+        if !job(self).begin() {
             return;
         }
         let (mut namespace, shared) = (Arc::clone(self), Arc::clone(&self.shared));
         let shutdown = shared.shutdown.clone();
         self.shared.tasks.spawn(async move {
             loop {
-                let rest_ms = chore(&namespace).rest.left_ms(shared.clock.monotonic_ms());
-                if rest_ms > 0 {
+                let backoff_ms = job(&namespace).backoff.left_ms(shared.clock.monotonic_ms());
+                if backoff_ms > 0 {
                     // If the namespace is closed meanwhile, its next use restarts the job.
                     let handle = Arc::downgrade(&namespace);
                     drop(namespace);
                     tokio::select! {
                         biased;
-                        () = sleep_ms(rest_ms) => {}
+                        () = sleep_ms(backoff_ms) => {}
                         () = shutdown.triggered() => return,
                     }
                     let Some(open) = handle.upgrade() else {
@@ -112,19 +112,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rest_doubles_with_each_failure_up_to_ten_minutes() {
-        let rest = Rest::default();
-        assert_eq!(rest.left_ms(0), 0);
+    fn backoff_doubles_with_each_failure_up_to_ten_minutes() {
+        let backoff = Backoff::default();
+        assert_eq!(backoff.left_ms(0), 0);
         for expected in [1_000, 2_000, 4_000] {
-            rest.note_failure(50);
-            assert_eq!(rest.left_ms(50), expected);
+            backoff.note_failure(50);
+            assert_eq!(backoff.left_ms(50), expected);
         }
         for _ in 0..40 {
-            rest.note_failure(50);
+            backoff.note_failure(50);
         }
-        assert_eq!(rest.left_ms(50), REST_MS_MAX);
-        rest.note_success();
-        rest.note_failure(50);
-        assert_eq!(rest.left_ms(1_040), 10);
+        assert_eq!(backoff.left_ms(50), BACKOFF_MS_MAX);
+        backoff.note_success();
+        backoff.note_failure(50);
+        assert_eq!(backoff.left_ms(1_040), 10);
     }
 }
