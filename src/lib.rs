@@ -32,6 +32,7 @@ pub mod query;
 pub mod rows;
 pub mod runtime;
 pub mod segment;
+pub mod sequence;
 pub mod store;
 pub mod telemetry;
 pub mod text;

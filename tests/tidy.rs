@@ -9,8 +9,9 @@ use std::path::Path;
 /// Folder under `src/`, and the folders it may import. Everything may import itself.
 const FLOORS: &[(&str, &[&str])] = &[
     // 0 words
-    ("error", &[]),
-    ("types", &["error"]),
+    ("sequence", &[]),
+    ("error", &["sequence"]),
+    ("types", &["sequence", "error"]),
     ("config", &["error", "types"]),
     // 1 pure cores
     ("rows", &["error", "types"]),
@@ -743,11 +744,7 @@ fn check_described(path: &str, text: &str, operating: &str, errors: &str) -> Vec
     for pair in shipped.split('"').collect::<Vec<_>>().windows(2) {
         let [before, word] = pair else { continue };
         let plain = !word.is_empty() && word.bytes().all(|b| b.is_ascii_lowercase() || b == b'_');
-        // A code follows its kind: `Error::new(ErrorKind::X, "code", ...)`.
-        let kind = before.trim_end().strip_suffix(',');
-        let is_code = kind
-            .and_then(|text| text.rsplit_once("ErrorKind::"))
-            .is_some_and(|(_, kind)| kind.bytes().all(|b| b.is_ascii_alphanumeric()));
+        let is_code = path.ends_with("error/code.rs") && before.ends_with("=> ");
         if plain && is_code && !errors.contains(&format!("`{word}`")) {
             violations.push(format!(
                 "{path}: error code `{word}` is not in docs/errors.md"

@@ -4,7 +4,7 @@ use sha2::{Digest, Sha256};
 use subtle::{Choice, ConditionallySelectable, ConstantTimeEq};
 
 use crate::config::KeyDigest;
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Code, Error, ErrorKind, Result};
 
 /// Length of the digest prefix that identifies a key in logs: enough to distinguish keys, useless as a credential.
 const NAME_CHARS: usize = 8;
@@ -37,7 +37,7 @@ impl Keyring {
                     "key digest {idx} is not a SHA-256 digest: expected 64 hexadecimal digits, found {} bytes",
                     text.len()
                 );
-                Error::new(ErrorKind::InvalidRequest, "invalid_config", message)
+                Error::new(ErrorKind::InvalidRequest, Code::InvalidConfig, message)
             })
         };
         let keys = digests
@@ -93,7 +93,7 @@ fn short_name(digest: &[u8; 32]) -> String {
 }
 
 fn refuse(message: &str) -> Error {
-    Error::new(ErrorKind::Unauthenticated, "unauthenticated", message)
+    Error::new(ErrorKind::Unauthenticated, Code::Unauthenticated, message)
 }
 
 #[cfg(test)]

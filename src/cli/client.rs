@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use super::{SettingsArgs, engine, preflight, wire};
 use crate::access::Keyring;
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Code, Error, ErrorKind, Result};
 use crate::http::{App, Router, local, router};
 use crate::namespace::Engine;
 use crate::store;
@@ -208,10 +208,10 @@ fn refusal(status: u16, answer: &Value) -> Error {
     match (commits, rows) {
         (Some(commits), Some(rows)) if commits != "0" => Error::new(
             kind,
-            "server_refused",
+            Code::ServerRefused,
             format!("{message}; {rows} earlier rows were written"),
         ),
-        _ => Error::new(kind, "server_refused", message),
+        _ => Error::new(kind, Code::ServerRefused, message),
     }
 }
 

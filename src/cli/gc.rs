@@ -2,7 +2,7 @@
 
 use super::{engine, wire};
 use crate::config::Settings;
-use crate::error::Result;
+use crate::error::{Code, Result};
 use crate::namespace::{Engine, GcReport, ReapReport};
 use crate::types::NamespaceName;
 
@@ -37,7 +37,7 @@ async fn all(engine: &Engine, dry_run: bool) -> Result<()> {
         for name in &page.names {
             match collect(engine, name, dry_run, &mut total).await {
                 // Deleted since the listing.
-                Err(error) if error.code() == "namespace_not_found" => {}
+                Err(error) if error.code() == Code::NamespaceNotFound => {}
                 collected => collected?,
             }
         }

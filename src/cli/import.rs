@@ -13,7 +13,7 @@ use tokio::fs::File;
 use tokio::io::AsyncReadExt;
 
 use super::client::{Client, Parts, TargetArgs, encoded, with_client};
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Code, Error, ErrorKind, Result};
 use crate::runtime::OsEntropy;
 use crate::runtime::clock::sleep_ms;
 use crate::types::{Entropy, NamespaceName};
@@ -144,7 +144,7 @@ fn found(argument: &str) -> Result<Vec<PathBuf>> {
         false => Ok(files),
         true => Err(Error::new(
             ErrorKind::NotFound,
-            "object_not_found",
+            Code::ObjectNotFound,
             format!("no files match `{argument}`: expected a file, a directory or a glob pattern"),
         )),
     }

@@ -4,7 +4,7 @@ use serde_json::{Value as Json, json};
 
 use super::wire;
 use crate::config::Settings;
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Code, Error, ErrorKind, Result};
 use crate::format::record::{self, Genesis, Hint, Marker, NameRecord, StoreRecord};
 use crate::format::segment::Footer;
 use crate::format::{deletions, dirty, manifest, path, wal};
@@ -45,7 +45,7 @@ pub(super) fn inspect(settings: &Settings, key: &str) -> Result<()> {
 
 fn not_found(bucket: &dyn Bucket, key: &str) -> Error {
     let message = format!("object `{key}` was not found in {}", bucket.url());
-    Error::new(ErrorKind::NotFound, "object_not_found", message)
+    Error::new(ErrorKind::NotFound, Code::ObjectNotFound, message)
 }
 
 /// Finds the footer of an index file by reading progressively larger suffixes.

@@ -24,7 +24,7 @@ use std::process::ExitCode;
 use clap::{Args, Parser, Subcommand};
 
 use crate::config::{self, Settings};
-use crate::error::{Error, Result};
+use crate::error::{Code, Error, Result};
 
 /// A search engine whose only shared state is an object store.
 #[derive(Debug, Parser)]
@@ -195,7 +195,10 @@ pub fn run() -> ExitCode {
 /// Returns 2 for invalid usage or settings, otherwise 1.
 fn exit_code(error: &Error) -> u8 {
     match error.code() {
-        "invalid_config" | "invalid_request" | "invalid_namespace_name" | "invalid_store_url" => 2,
+        Code::InvalidConfig
+        | Code::InvalidRequest
+        | Code::InvalidNamespaceName
+        | Code::InvalidStoreUrl => 2,
         _ => 1,
     }
 }

@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 use super::wire::Parts;
 use crate::config::StorageSettings;
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Code, Error, ErrorKind, Result};
 use crate::format::path;
 use crate::format::record::{self, StoreRecord};
 use crate::store::gate::Gate;
@@ -57,8 +57,8 @@ pub(super) async fn check(parts: &mut Parts, storage: &StorageSettings) -> Resul
     };
     // Outages are transient, so an uncertified store fails this start and is checked on the next.
     let may_serve = |error: &Error| match error.code() {
-        "store_unavailable" => is_in_use,
-        "unavailable" => is_certified,
+        Code::StoreUnavailable => is_in_use,
+        Code::Unavailable => is_certified,
         _ => false,
     };
     match checked {
@@ -167,7 +167,7 @@ where
             let message = format!("store {} does not accept writes: {error}", parts.location);
             return Err(match error.is_transient() {
                 true => Error::unavailable(message),
-                false => Error::new(ErrorKind::Unavailable, "store_unavailable", message),
+                false => Error::new(ErrorKind::Unavailable, Code::StoreUnavailable, message),
             });
         }
     }
@@ -176,7 +176,7 @@ where
 fn unfit(parts: &Parts, reason: &dyn std::fmt::Display) -> Error {
     Error::new(
         ErrorKind::Unavailable,
-        "store_unfit",
+        Code::StoreUnfit,
         format!("store {} cannot be used: {reason}", parts.location),
     )
 }

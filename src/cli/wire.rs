@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::config::{AUTO, Secret, Settings};
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Code, Error, ErrorKind, Result};
 use crate::runtime::{OsEntropy, SystemClock};
 use crate::store::hedge::HedgeLayer;
 use crate::store::instrument::{StoreMetrics, TelemetryLayer};
@@ -99,5 +99,9 @@ pub(super) async fn must_exist(url: &str) -> Result<()> {
         return Ok(());
     }
     let message = format!("directory `{url}` was not found");
-    Err(Error::new(ErrorKind::NotFound, "object_not_found", message))
+    Err(Error::new(
+        ErrorKind::NotFound,
+        Code::ObjectNotFound,
+        message,
+    ))
 }

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use super::source::{Assignment, Origin, RawValue};
 use super::{LogSettings, Settings, keys, source, validate};
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Code, Error, ErrorKind, Fact, Result};
 
 /// The default settings file, relative to the working directory. Read only if it exists.
 pub const DEFAULT_FILE: &str = "config/elacsym.toml";
@@ -131,15 +131,16 @@ fn refusal(problems: &[String]) -> Option<Error> {
             several.join("; ")
         ),
     };
-    let error = Error::new(ErrorKind::InvalidRequest, "invalid_config", message);
-    let add = |error: Error, problem: &String| error.with_detail("problem", problem);
+    let error = Error::new(ErrorKind::InvalidRequest, Code::InvalidConfig, message);
+    let add = |error: Error, problem: &String| error.with_fact(Fact::Problem(problem.into()));
     Some(problems.iter().fold(error, add))
 }
 
 /// Reads the file; `None` if the default file does not exist.
 fn read_file(file: Option<&Path>) -> Result<Option<String>> {
     let path = file.unwrap_or(Path::new(DEFAULT_FILE));
-    let refuse = |message: String| Error::new(ErrorKind::InvalidRequest, "invalid_config", message);
+    let refuse =
+        |message: String| Error::new(ErrorKind::InvalidRequest, Code::InvalidConfig, message);
     let opened = match std::fs::File::open(path) {
         Ok(opened) => opened,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound && file.is_none() => {

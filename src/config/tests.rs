@@ -1,7 +1,7 @@
 use std::ffi::OsString;
 
 use super::*;
-use crate::error::Result;
+use crate::error::{Code, Result};
 
 const SAMPLE: &str = include_str!("../../config/elacsym.toml");
 const DIGEST: &str = "2bd806c97f0e00af1a1fc3328fa763a9269723c8db8fac4f93af71db186d6e90";
@@ -22,7 +22,7 @@ fn from_flag(name: &str, value: &str) -> Result<Settings> {
 /// Asserts that the settings are rejected with a message containing all `parts`.
 fn refused(result: Result<Settings>, parts: &[&str]) {
     let error = result.expect_err("the settings must be refused");
-    assert_eq!(error.code(), "invalid_config");
+    assert_eq!(error.code(), Code::InvalidConfig);
     for part in parts {
         assert!(
             error.message().contains(part),
@@ -211,7 +211,7 @@ fn numbers_of_file_take_underscores_and_bases() {
 fn several_problems_are_reported_at_once() {
     let result = from_file("[log]\nleve = \"x\"\nformat = 3\n[query]\nmax_queue_ms = true");
     let error = result.expect_err("three problems");
-    assert_eq!(error.details().len(), 3);
+    assert_eq!(error.facts().len(), 3);
     refused(
         Err(error),
         &[

@@ -3,7 +3,7 @@
 use serde_json::Value as Json;
 
 use super::sql::parse_sql;
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::types::document::RawValue;
 use crate::types::filter::{CompareOp, Filter, ListOp, PatternOp, TokenOp};
 use crate::types::limits;
@@ -260,7 +260,7 @@ impl Parser {
                     "`{}`: `max_edit_distance`: expected `distance` 0 to {FUZZY_EDITS_MAX} and `min_query_chars` of 3 (distance + 1) or more, found {distance} and {chars}",
                     self.path
                 );
-                return Err(Error::invalid(message).with_detail("path", &self.path));
+                return Err(Error::invalid(message).with_fact(Fact::Path(self.path.clone())));
             }
             edits.push((usize::try_from(chars).unwrap_or(usize::MAX), distance as u8));
         }
@@ -382,12 +382,12 @@ impl Parser {
 
     fn malformed(&self, expected: &str, found: &str) -> Error {
         let message = format!("`{}`: expected {expected}, found {found}", self.path);
-        Error::malformed(message).with_detail("path", &self.path)
+        Error::malformed(message).with_fact(Fact::Path(self.path.clone()))
     }
 
     fn beyond(&self, what: &str, most: usize) -> Error {
         let message = format!("`{}`: a filter has at most {most} {what}", self.path);
-        Error::invalid(message).with_detail("path", &self.path)
+        Error::invalid(message).with_fact(Fact::Path(self.path.clone()))
     }
 }
 
@@ -405,7 +405,7 @@ fn type_name(json: &Json) -> &'static str {
 fn unsupported(what: String) -> Error {
     Error::new(
         ErrorKind::InvalidRequest,
-        "unsupported",
+        Code::Unsupported,
         format!("{what} is not supported by this version"),
     )
 }

@@ -5,7 +5,7 @@
 
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Code, Error, ErrorKind, Fact, Result};
 
 /// First bytes of every enveloped object.
 pub const MAGIC: [u8; 8] = *b"ELACSYM\0";
@@ -239,12 +239,12 @@ pub(super) fn unknown(
 ) -> Error {
     Error::new(
         ErrorKind::Unavailable,
-        "unknown_format",
+        Code::UnknownFormat,
         format!(
             "object `{key}` has an unknown format: {what}: expected {expected}, found {found}; a newer version of elacsym is needed"
         ),
     )
-    .with_detail("object", key)
+    .with_fact(Fact::Object(key.into()))
 }
 
 /// Builds a corruption error from object, field, expected and found.
@@ -257,7 +257,7 @@ pub(crate) fn corrupt(
     Error::corrupted(format!(
         "object `{key}` is damaged: {what}: expected {expected}, found {found}"
     ))
-    .with_detail("object", key)
-    .with_detail("expected", format_args!("{what}: {expected}"))
-    .with_detail("found", found)
+    .with_fact(Fact::Object(key.into()))
+    .with_fact(Fact::Expected(format!("{what}: {expected}")))
+    .with_fact(Fact::Found(found.to_string()))
 }

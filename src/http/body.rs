@@ -11,7 +11,7 @@ use futures::StreamExt;
 
 use super::AppState;
 use super::error::Problem;
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::runtime::clock::within_ms;
 use crate::runtime::{Meter, Permit};
 use crate::telemetry::Span;
@@ -140,7 +140,11 @@ fn is_gzip(headers: &HeaderMap) -> std::result::Result<bool, Problem> {
             let message = format!(
                 "unsupported `Content-Encoding`: expected gzip or identity, found `{found}`"
             );
-            let error = Error::new(ErrorKind::InvalidRequest, "unsupported_encoding", message);
+            let error = Error::new(
+                ErrorKind::InvalidRequest,
+                Code::UnsupportedEncoding,
+                message,
+            );
             Err(Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, error))
         }
     }
@@ -238,7 +242,7 @@ async fn gunzip(state: &AppState, sent: Payload, limit: u64) -> Result<Payload> 
         let read = read.map_err(|error| {
             Error::new(
                 ErrorKind::InvalidRequest,
-                "bad_gzip",
+                Code::BadGzip,
                 "the body is not gzip",
             )
             .with_source(error)
@@ -255,13 +259,13 @@ async fn gunzip(state: &AppState, sent: Payload, limit: u64) -> Result<Payload> 
 
 fn too_large(what: &str, limit: u64, found: &str) -> Error {
     let message = format!("{what} is too large: expected at most {limit} bytes, found {found}");
-    Error::new(ErrorKind::TooLarge, "body_too_large", message)
-        .with_detail("limit", limit)
-        .with_detail("found", found)
+    Error::new(ErrorKind::TooLarge, Code::BodyTooLarge, message)
+        .with_fact(Fact::Limit(limit))
+        .with_fact(Fact::Found(found.to_string()))
 }
 
 pub(super) fn stalled() -> Problem {
     let message = format!("the body stalled: no data received for {IDLE_MS} ms");
-    let error = Error::new(ErrorKind::Unavailable, "body_stalled", message);
+    let error = Error::new(ErrorKind::Unavailable, Code::BodyStalled, message);
     Problem::new(StatusCode::REQUEST_TIMEOUT, error)
 }

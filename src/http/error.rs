@@ -7,7 +7,7 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use serde_json::{Map, Value, json};
 
-use crate::error::{Error, ErrorKind, NOT_SUPPORTED};
+use crate::error::{Code, Error, ErrorKind, Fact};
 
 /// Clients of the API retry by status unless this header says otherwise.
 const SHOULD_RETRY: HeaderName = HeaderName::from_static("x-should-retry");
@@ -41,14 +41,14 @@ impl Problem {
 
     /// The standard error body.
     pub(super) fn body(&self, request_id: &str) -> Value {
-        let details = self.error.details().iter();
+        let details = self.error.facts().iter().map(Fact::entry);
         let details: Map<String, Value> = details
-            .map(|(key, value)| ((*key).to_owned(), json!(value)))
+            .map(|(key, value)| (key.to_owned(), json!(value.to_string())))
             .collect();
         json!({
             "status": "error",
             "error": self.error.message(),
-            "type": self.error.code(),
+            "type": self.error.code().name(),
             "details": details,
             "request_id": request_id,
         })
@@ -85,7 +85,7 @@ impl Problem {
 impl From<Error> for Problem {
     fn from(error: Error) -> Self {
         let status = match error.code() {
-            NOT_SUPPORTED => StatusCode::NOT_IMPLEMENTED,
+            Code::NotSupported => StatusCode::NOT_IMPLEMENTED,
             _ => status(error.kind()),
         };
         Self::new(status, error)

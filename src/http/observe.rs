@@ -101,9 +101,11 @@ impl RequestInfo {
     fn finish(&self, metrics: &Metrics, mut response: Response) -> Response {
         if let Some(problem) = response.extensions_mut().remove::<Problem>() {
             self.log_problem(&problem);
-            metrics.http.count_error(self.route, problem.error().code());
+            metrics
+                .http
+                .count_error(self.route, problem.error().code().name());
             if problem.status().is_server_error() {
-                self.span.fail(problem.error().code());
+                self.span.fail(problem.error().code().name());
             }
             let headers = std::mem::take(response.headers_mut());
             response = problem.render(&self.request_id, headers);

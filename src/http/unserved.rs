@@ -4,7 +4,7 @@ use axum::extract::{MatchedPath, Request};
 use axum::http::StatusCode;
 
 use super::error::Problem;
-use crate::error::{Error, ErrorKind};
+use crate::error::{Code, Error, ErrorKind};
 
 /// Paths reserved for a later version, from turbopuffer's API and Elacsym's own.
 pub(super) const PATHS: [&str; 33] = [
@@ -53,12 +53,12 @@ pub(super) async fn answer(path: MatchedPath, request: Request) -> Problem {
 pub(super) async fn no_such_route(request: Request) -> Problem {
     let path: String = request.uri().path().chars().take(200).collect();
     let message = format!("no such route: {} {path}", request.method());
-    Error::new(ErrorKind::NotFound, "no_such_route", message).into()
+    Error::new(ErrorKind::NotFound, Code::NoSuchRoute, message).into()
 }
 
 /// 405 for a method that the route does not support.
 pub(super) async fn wrong_method(path: MatchedPath, request: Request) -> Problem {
     let message = format!("{} has no method {}", path.as_str(), request.method());
-    let error = Error::new(ErrorKind::InvalidRequest, "method_not_allowed", message);
+    let error = Error::new(ErrorKind::InvalidRequest, Code::MethodNotAllowed, message);
     Problem::new(StatusCode::METHOD_NOT_ALLOWED, error)
 }

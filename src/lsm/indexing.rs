@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::segment::Segment;
 use super::state::State;
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::types::{Analysis, AttrId, NamespaceSchema, limits};
 
 /// Retry delay suggested to a query rejected for a missing index.
@@ -102,14 +102,14 @@ pub fn permit(
     let names = names.join("`, `");
     Err(Error::new(
         ErrorKind::Unavailable,
-        "index_building",
+        Code::IndexBuilding,
         format!(
             "indexes of `{names}` are being built ({indexed} of {rows} rows done): expected at most {} unindexed rows, found {without}",
             limits::UNINDEXED_ROWS_MAX
         ),
     )
-    .with_detail("rows_indexed", indexed)
-    .with_detail("rows", rows)
+    .with_fact(Fact::RowsIndexed(indexed))
+    .with_fact(Fact::Rows(rows))
     .with_retry_after_ms(RETRY_AFTER_MS))
 }
 
@@ -184,14 +184,10 @@ mod tests {
         let above = state(&[(most + 8, 7, &[0]), (most, 0, &[]), (most, 0, &[1, 2])]);
         let error =
             permit(&above, &above.schema, &attrs([0]), &attrs([])).expect_err("one too many");
-        assert_eq!(error.code(), "index_building");
-        let details = error
-            .details()
-            .iter()
-            .map(|(name, fact)| (*name, fact.as_str()));
+        assert_eq!(error.code(), Code::IndexBuilding);
         assert_eq!(
-            details.collect::<Vec<_>>(),
-            [("rows_indexed", "400000"), ("rows", "600001")]
+            error.facts(),
+            [Fact::RowsIndexed(400_000), Fact::Rows(600_001)]
         );
         assert!(error.message().contains("`a`"), "{error}");
         // Each alone is permitted, both together are not.

@@ -1,26 +1,9 @@
 //! Metadata of live segments: their files and deleted rows.
 
-use std::fmt;
-
 use serde::{Deserialize, Serialize};
 
-use crate::types::{AttrId, FooterRef, ObjectRef, Stats, TextIndexes, WalSeq};
-
-/// A segment's id: the claim that authorised its upload and an index within that claim. Never reused.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct SegmentId {
-    /// The claim.
-    pub claim: WalSeq,
-    /// Index within the claim, from 0.
-    pub n: u32,
-}
-
-impl fmt::Display for SegmentId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.claim, self.n)
-    }
-}
+pub use crate::types::SegmentId;
+use crate::types::{AttrId, FooterRef, ObjectRef, Stats, TextIndexes};
 
 /// Metadata of one segment.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]

@@ -3,7 +3,7 @@
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::options::EngineOptions;
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Code, Error, ErrorKind, Result};
 use crate::runtime::{FairPermit, FairSemaphore, Rejection, SemaphoreLimits};
 use crate::types::NamespaceName;
 
@@ -55,7 +55,7 @@ impl Admission {
         match none {
             Rejection::KeyBusy => Error::new(
                 ErrorKind::QuotaExceeded,
-                "too_many_queries",
+                Code::TooManyQueries,
                 format!(
                     "namespace `{name}` is at its limit of {per_key} concurrent queries; none finished \
                      within {wait_ms} ms"
@@ -63,7 +63,7 @@ impl Admission {
             ),
             Rejection::AllBusy => Error::new(
                 ErrorKind::Unavailable,
-                "too_many_queries",
+                Code::TooManyQueries,
                 format!(
                     "server is at its limit of {total} concurrent queries; none finished within {wait_ms} ms"
                 ),

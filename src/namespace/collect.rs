@@ -15,7 +15,7 @@ use futures::stream::{self, StreamExt, TryStreamExt};
 
 use super::backoff::BackgroundJob;
 use super::handle::{Namespace, not_found};
-use crate::error::{Error, Result};
+use crate::error::{Code, Error, Fact, Result};
 use crate::format::path;
 use crate::format::references::{Reachability, References};
 use crate::lsm::state::Lifecycle;
@@ -111,7 +111,7 @@ impl Namespace {
                 backoff.until(now.saturating_add(again_ms));
                 collected.kept > 0 || self.collector.asked.load(Ordering::Acquire)
             }
-            Err(error) if error.code() == "namespace_not_found" => false,
+            Err(error) if error.code() == Code::NamespaceNotFound => false,
             Err(error) => {
                 backoff.note_failure(now);
                 self.shared.metrics.gc.failures_total.inc();
@@ -301,7 +301,7 @@ impl Namespace {
                 Err(Error::corrupted(format!(
                     "object `{key}` does not match the state replayed from the log"
                 ))
-                .with_detail("object", key))
+                .with_fact(Fact::Object(key)))
             }
         }
     }

@@ -13,7 +13,7 @@ use super::backoff::Backoff;
 use super::claims::{ClaimOutcome, Claims, PATIENCE_MS_MAX};
 use super::handle::{Log, Namespace, View};
 use super::write::AppendAttempt;
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Code, Error, ErrorKind, Result};
 use crate::format::{Effects, wal::Body};
 use crate::lsm::entry::ClaimKind;
 use crate::lsm::{ApplyOutcome, Entry, State};
@@ -155,7 +155,7 @@ impl Namespace {
     async fn flush_in_background(self: &Arc<Self>) {
         // A running flush may predate the newest rows, which are scheduled below.
         if let Err(error) = self.flush_unless_running().await
-            && error.code() == "namespace_not_found"
+            && error.code() == Code::NamespaceNotFound
         {
             return;
         }
@@ -172,7 +172,7 @@ impl Namespace {
             return Ok(false);
         };
         let flushed = self.flush_once().await;
-        if !matches!(&flushed, Err(error) if error.code() == "namespace_not_found") {
+        if !matches!(&flushed, Err(error) if error.code() == Code::NamespaceNotFound) {
             self.note_flush(&flushed);
         }
         flushed.map(|_| true)
@@ -225,7 +225,7 @@ impl Namespace {
                     let flushed = match span.scope(self.flush_under(claim, &view)).await {
                         Ok(flushed) => flushed,
                         Err(error) => {
-                            span.fail(error.code());
+                            span.fail(error.code().name());
                             self.abort(ClaimKind::Flush, claim).await;
                             return Err(error);
                         }
@@ -370,7 +370,7 @@ fn encloses(entry: &Entry) -> Option<FailPoint> {
 fn superseded(name: &crate::types::NamespaceName, reason: &str) -> Error {
     Error::new(
         ErrorKind::Unavailable,
-        "flush_superseded",
+        Code::FlushSuperseded,
         format!("flush of namespace `{name}` was discarded: {reason}"),
     )
 }

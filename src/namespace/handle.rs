@@ -19,7 +19,7 @@ use super::options::Compaction;
 use super::read::Probe;
 use super::usage::Activity;
 use super::write::CommitQueue;
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::filter::RowMask;
 use crate::format::{Slot, path};
 use crate::lsm::{self, ApplyOutcome, Entry, Segment, State, Tail, TailView};
@@ -391,8 +391,9 @@ impl Namespace {
         if error.kind() != ErrorKind::Corrupted {
             return;
         }
-        let object = error.details().iter().find(|(name, _)| *name == "object");
-        let slot = object.and_then(|(_, key)| path::parse_slot(self.id(), key).ok());
+        let slot = error
+            .object()
+            .and_then(|key| path::parse_slot(self.id(), key).ok());
         if let Some(slot) = slot {
             let outcome: Result<()> = Err(error.duplicate());
             self.shared.unreadable.note(&self.name, &outcome);
@@ -411,9 +412,9 @@ impl Namespace {
                 Err(Error::corrupted(format!(
                     "object `{key}` is missing: expected the slot that was damaged, found none"
                 ))
-                .with_detail("object", key)
-                .with_detail("expected", "the slot that was damaged")
-                .with_detail("found", "none"))
+                .with_fact(Fact::Object(key))
+                .with_fact(Fact::Expected("the slot that was damaged".into()))
+                .with_fact(Fact::Found("none".into())))
             }
             _ => {
                 if stopped.take().is_some() {
@@ -445,8 +446,8 @@ impl Drop for Namespace {
 pub(crate) fn not_found(name: &NamespaceName) -> Error {
     Error::new(
         ErrorKind::NotFound,
-        "namespace_not_found",
+        Code::NamespaceNotFound,
         format!("namespace `{name}` was not found"),
     )
-    .with_detail("namespace", name)
+    .with_fact(Fact::Namespace(name.to_string()))
 }

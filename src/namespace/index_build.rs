@@ -17,7 +17,7 @@ use super::claims::{ClaimOutcome, Claims};
 use super::handle::{Namespace, View};
 use super::read::{MissingObject, is_missing};
 use super::repair::Suspects;
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Code, Error, ErrorKind, Result};
 use crate::format::path;
 use crate::format::segment::{self as codec, RebuiltIndex};
 use crate::lsm::entry::ClaimKind;
@@ -95,7 +95,7 @@ impl Namespace {
             },
             () = shutdown.triggered() => return false,
         };
-        let gone = matches!(&built, Err(error) if error.code() == "namespace_not_found");
+        let gone = matches!(&built, Err(error) if error.code() == Code::NamespaceNotFound);
         if let Err(error) = &built
             && !gone
         {

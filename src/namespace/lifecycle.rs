@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use super::handle::{Namespace, not_found};
 use super::name::{self, NameBinding};
 use super::{Engine, Shared, TRIES_MAX, name_contended};
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::format::path::{self, KeyKind};
 use crate::format::record::NameRecord;
 use crate::lsm::state::Lifecycle;
@@ -62,7 +62,7 @@ impl Engine {
             let drop = self.on_a_task(async move { engine.drop_namespace(&dropped, purge).await });
             match drop.await {
                 // Already dropped: the name may resolve to another incarnation.
-                Err(error) if error.code() == "namespace_not_found" => {
+                Err(error) if error.code() == Code::NamespaceNotFound => {
                     self.registry.forget(&namespace);
                 }
                 Err(error) if error.kind() == ErrorKind::Corrupted => {
@@ -76,7 +76,7 @@ impl Engine {
 
     /// Repairs a corrupt name record or log enough to delete the namespace. Errors: `error` if that is impossible.
     async fn repair_for_delete(&self, name: &NamespaceName, error: Error) -> Result<()> {
-        let record = error.detail("object");
+        let record = error.object();
         if let Some(record) = record.filter(|key| path::kind_of(key) == KeyKind::Name) {
             return self.restore_name_record(record, false).await;
         }
@@ -151,7 +151,7 @@ impl Engine {
             // The name is bound from here on. Only an earlier reap can undo that.
             return match namespace.revive_log(next).await {
                 Ok(()) => Ok(()),
-                Err(error) if error.code() == "namespace_reaped" => {
+                Err(error) if error.code() == Code::NamespaceReaped => {
                     self.shared.free_name(name, id, next + 1, None).await?;
                     Err(error)
                 }
@@ -254,17 +254,17 @@ impl Shared {
 fn exists(name: &NamespaceName) -> Error {
     Error::new(
         ErrorKind::Conflict,
-        "namespace_exists",
+        Code::NamespaceExists,
         format!("namespace `{name}` already exists"),
     )
-    .with_detail("namespace", name)
+    .with_fact(Fact::Namespace(name.to_string()))
 }
 
 fn reaped(name: &NamespaceName) -> Error {
     Error::new(
         ErrorKind::Gone,
-        "namespace_reaped",
+        Code::NamespaceReaped,
         format!("the undelete period of namespace `{name}` is over: its documents are gone"),
     )
-    .with_detail("namespace", name)
+    .with_fact(Fact::Namespace(name.to_string()))
 }

@@ -52,7 +52,7 @@ use bytes::Bytes;
 use futures::stream::{self, StreamExt};
 use tokio::sync::Semaphore;
 
-use crate::error::{Error, Result};
+use crate::error::{Code, Error, Result};
 use crate::format::corrupt;
 use crate::lsm::state::Lifecycle;
 use crate::lsm::{Segment, State};
@@ -345,7 +345,7 @@ impl Engine {
             let task = Arc::clone(&namespace);
             let configured = self.on_a_task(async move { task.configure(change).await });
             match configured.await {
-                Err(error) if error.code() == "namespace_not_found" => {
+                Err(error) if error.code() == Code::NamespaceNotFound => {
                     self.registry.forget(&namespace);
                 }
                 outcome => return outcome,

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::format::corrupt;
 use crate::format::path::{self, NameKey};
 use crate::format::record::{self, Genesis, Hint, NameRecord};
@@ -63,7 +63,7 @@ pub(crate) async fn look(bucket: &dyn Bucket, name: &NamespaceName) -> Result<(u
         );
         return Err(Error::new(
             ErrorKind::Conflict,
-            "namespace_case_conflict",
+            Code::NamespaceCaseConflict,
             message,
         ));
     }
@@ -95,7 +95,7 @@ pub(crate) async fn means(
     );
     let found = read.await?.found().ok_or_else(|| {
         Error::corrupted(format!("name record `{key}` was listed and is missing"))
-            .with_detail("object", &key)
+            .with_fact(Fact::Object(key.clone()))
     })?;
     match found {
         NameRecord::Created { namespace: id } | NameRecord::Restored { namespace: id } => {
@@ -112,7 +112,7 @@ pub(crate) async fn means(
         NameRecord::Dropped { .. } => Err(Error::corrupted(format!(
             "name record `{key}` is odd: expected `created`, found `dropped`"
         ))
-        .with_detail("object", &key)),
+        .with_fact(Fact::Object(key.clone()))),
     }
 }
 
@@ -145,7 +145,7 @@ pub(crate) fn newest_record(name: &NamespaceName, listed: &[ListEntry]) -> Resul
                     "records of name `{name}` have a gap: expected {}, found {k}",
                     newest + 1
                 ))
-                .with_detail("object", path::name_record(name, newest + 1)));
+                .with_fact(Fact::Object(path::name_record(name, newest + 1))));
             }
             newest = k;
         }

@@ -3,7 +3,7 @@
 use super::name::{self, put_back};
 use super::reap::born_as;
 use super::{Engine, TRIES_MAX};
-use crate::error::{Error, Result};
+use crate::error::{Error, Fact, Result};
 use crate::format::path::{self, NameKey};
 use crate::format::record::{self, NameRecord};
 use crate::lsm::state::Lifecycle;
@@ -45,7 +45,7 @@ impl Engine {
         Err(Error::corrupted(format!(
             "name record `{key}` is damaged and cannot be reconstructed: overwrite it from a backup"
         ))
-        .with_detail("object", key))
+        .with_fact(Fact::Object(key.into())))
     }
 
     /// Returns the incarnation in record `k`, or `None` if the record is missing or unreadable.

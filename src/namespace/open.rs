@@ -7,7 +7,7 @@ use futures::stream::{self, StreamExt, TryStreamExt};
 
 use super::Shared;
 use super::handle::Log;
-use crate::error::{Error, Result};
+use crate::error::{Error, Fact, Result};
 use crate::format::{Slot, path};
 use crate::lsm::state::Lifecycle;
 use crate::lsm::{Anchor, ApplyOutcome, Entry, Rotation, State, Tail};
@@ -126,8 +126,8 @@ fn misfit(wal: &Wal, seq: WalSeq, slot: SlotName) -> Error {
     Error::corrupted(format!(
         "object `{manifest}` does not match the log: slot `{slot}` is missing or differs"
     ))
-    .with_detail("object", manifest)
-    .with_detail("slot", slot)
+    .with_fact(Fact::Object(manifest))
+    .with_fact(Fact::Slot(slot))
 }
 
 async fn open_from(wal: &Wal, base: State, until: WalSeq) -> Result<OpenOutcome> {
@@ -156,7 +156,7 @@ async fn open_from(wal: &Wal, base: State, until: WalSeq) -> Result<OpenOutcome>
             "namespace {} has no log: expected at least slot `{slot}`",
             wal.id(),
         ))
-        .with_detail("object", slot));
+        .with_fact(Fact::Object(slot)));
     }
     log.adopt(Arc::from(state), &adopted)?;
     log.proof = proof;

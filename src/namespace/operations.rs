@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::{CompactionReport, Engine};
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Code, Error, ErrorKind, Result};
 use crate::types::{NamespaceName, Timestamp};
 
 /// Operations tracked per node. Beyond this, the oldest finished ones are evicted.
@@ -144,7 +144,7 @@ impl Engine {
         self.operations.find(name, token).ok_or_else(|| {
             Error::new(
                 ErrorKind::NotFound,
-                "operation_not_found",
+                Code::OperationNotFound,
                 format!("this node has no operation `{token}` on namespace `{name}`"),
             )
         })
@@ -191,7 +191,7 @@ mod tests {
         drop(sender);
         let ended = operation.ended().await;
         let error = ended.outcome.as_ref().expect_err("nobody answers");
-        assert_eq!(error.code(), "outcome_unknown");
+        assert_eq!(error.code(), Code::OutcomeUnknown);
     }
 
     #[test]
@@ -201,7 +201,7 @@ mod tests {
             .map(|id| begin(&operations, id).expect("room"))
             .collect();
         let refused = begin(&operations, 999).expect_err("full");
-        assert_eq!(refused.code(), "unavailable");
+        assert_eq!(refused.code(), Code::Unavailable);
         drop(running.split_off(10));
         let (_kept, _sender) = begin(&operations, 999).expect("room again");
         let knows = |id: u128| operations.find(&name("books"), &format!("{id:032x}"));

@@ -75,7 +75,7 @@ impl UnreadableNamespaces {
     pub(crate) fn note<T>(&self, name: &NamespaceName, outcome: &Result<T, Error>) {
         let object = match outcome {
             Ok(_) => None,
-            Err(error) if error.kind() == ErrorKind::Corrupted => error.detail("object"),
+            Err(error) if error.kind() == ErrorKind::Corrupted => error.object(),
             // Other errors say nothing about the namespace.
             Err(_) => return,
         };
@@ -109,7 +109,7 @@ impl Shared {
         if error.kind() != ErrorKind::Corrupted {
             return;
         }
-        let Some(object) = error.detail("object") else {
+        let Some(object) = error.object() else {
             return;
         };
         let Some(new) = self.quarantine.begin(object, self.clock.monotonic_ms()) else {
@@ -129,9 +129,9 @@ impl Shared {
             object_key = %object,
             marker = %key,
             node = %format_args!("{:032x}", node.0),
-            offset = error.detail("offset"),
-            expected = error.detail("expected"),
-            found = error.detail("found"),
+            offset = error.offset(),
+            expected = error.expected(),
+            found = error.found(),
             error = %error.chain(),
             "quarantining damaged object"
         );
@@ -139,11 +139,9 @@ impl Shared {
         let marker = Marker {
             object: object.to_owned(),
             kind: path::kind_of(object),
-            offset: error
-                .detail("offset")
-                .and_then(|offset| offset.parse().ok()),
-            expected: error.detail("expected").map(text),
-            found: error.detail("found").map(text),
+            offset: error.offset(),
+            expected: error.expected().map(text),
+            found: error.found().map(text),
             error: text(&error.chain()),
             at: self.clock.now(),
             node,

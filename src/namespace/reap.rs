@@ -13,7 +13,7 @@ use futures::stream::{self, StreamExt, TryStreamExt};
 use super::lifecycle::{is_purge, purged};
 use super::name::{self, NameBinding};
 use super::{Engine, Namespace, Shared};
-use crate::error::{Error, Result};
+use crate::error::{Error, Fact, Result};
 use crate::format::record::{self, Genesis};
 use crate::format::{manifest as codec, path};
 use crate::lsm::state::Lifecycle;
@@ -163,7 +163,7 @@ impl Engine {
             return Err(Error::corrupted(format!(
                 "object `{tombstone}` does not match the state replayed from the log"
             ))
-            .with_detail("object", tombstone));
+            .with_fact(Fact::Object(tombstone)));
         }
         let mut deleted = 0;
         for prefix in [

@@ -15,7 +15,7 @@ use super::lifecycle::purged;
 use super::name::{self, NameBinding};
 use super::open::{self, TailAnchor, TailLoad};
 use super::read::SpeculativeResult;
-use crate::error::{Error, Result};
+use crate::error::{Code, Error, Result};
 use crate::format::record::{self, Genesis, Hint, NameRecord};
 use crate::format::{Effects, path, wal as codec};
 use crate::lsm::naming::{self, Step};
@@ -280,7 +280,7 @@ impl Registry {
                 Step::Serve => return Ok(Ok(found)),
                 Step::FreeName(next) => shared.free_name(name, id, next, None).await?,
                 Step::Revive(record) => match found.namespace.revive_log(record).await {
-                    Err(error) if error.code() != "namespace_reaped" => return Err(error),
+                    Err(error) if error.code() != Code::NamespaceReaped => return Err(error),
                     _ => {}
                 },
             }

@@ -99,7 +99,7 @@ impl Namespace {
         if error.kind() != ErrorKind::Corrupted && !is_missing(error) {
             return;
         }
-        let Some(object) = error.detail("object") else {
+        let Some(object) = error.object() else {
             return;
         };
         let view = self.view();

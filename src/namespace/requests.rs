@@ -6,7 +6,7 @@ use super::handle::not_found;
 use super::read::Answer;
 use super::write::Request;
 use super::{Engine, IdempotencyKey, TRIES_MAX, bind, creates, name_contended};
-use crate::error::Result;
+use crate::error::{Code, Result};
 use crate::query::reply::{QueryResponse, Reply};
 use crate::query::request::{Query, QueryRequest};
 use crate::store::count::RequestCounter;
@@ -65,7 +65,7 @@ impl Engine {
                 }
             };
             match namespace.write(request.clone()).await {
-                Err(error) if error.code() == "namespace_not_found" => {
+                Err(error) if error.code() == Code::NamespaceNotFound => {
                     self.registry.forget(&namespace);
                 }
                 outcome => return outcome.inspect_err(|error| namespace.consider_repair(error)),

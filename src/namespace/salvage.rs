@@ -11,7 +11,7 @@ use bytes::Bytes;
 use super::handle::{Namespace, not_found};
 use super::name::{self, NameBinding};
 use super::{Engine, open};
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Error, ErrorKind, Fact, Result};
 use crate::format::wal::{self as codec, Body};
 use crate::format::{Effects, path};
 use crate::lsm::{Entry, Rotation, SlotHeader, State};
@@ -226,13 +226,13 @@ impl Engine {
 fn missing(id: NamespaceId, slot: SlotName) -> Error {
     let key = path::slot(id, slot);
     Error::corrupted(format!("object `{key}` is missing, but later slots exist"))
-        .with_detail("object", key)
+        .with_fact(Fact::Object(key))
 }
 
 /// The slot that `error` reports as corrupt or missing.
 pub(super) fn damaged_slot(id: NamespaceId, error: &Error) -> Option<SlotName> {
-    let named = ["object", "slot"].into_iter();
-    let mut slots = named.filter_map(|detail| path::parse_slot(id, error.detail(detail)?).ok());
+    let named = [error.object(), error.slot()].into_iter();
+    let mut slots = named.filter_map(|key| path::parse_slot(id, key?).ok());
     (error.kind() == ErrorKind::Corrupted)
         .then(|| slots.next())
         .flatten()

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use futures::future::try_join_all;
 
 use super::{Compaction, Engine, EngineOptions, IdempotencyKey, World};
-use crate::error::ErrorKind;
+use crate::error::{Code, ErrorKind};
 use crate::format::path;
 use crate::query::request::{Consistency, Include, Paging, Query, RankBy};
 use crate::runtime::{ComputePool, ManualClock, SeededEntropy};
@@ -358,7 +358,7 @@ async fn repeated_request_with_its_key_gives_the_first_outcome_on_any_engine() {
         .write(&name(), upsert([(1, 3)]), key(2))
         .await
         .expect_err("refused");
-    assert_eq!(other.code(), "idempotency_key_reused");
+    assert_eq!(other.code(), Code::IdempotencyKeyReused);
 }
 
 #[tokio::test]
@@ -549,7 +549,7 @@ async fn query_without_a_free_turn_is_refused_and_says_who_is_busy() {
         let error = engine.query(&name(), all()).await.expect_err("refused");
         assert_eq!(error.kind(), expected, "{error}");
         if expected != ErrorKind::NotFound {
-            assert_eq!(error.code(), "too_many_queries");
+            assert_eq!(error.code(), Code::TooManyQueries);
             assert!(error.retry_after_ms().is_some());
         }
     }

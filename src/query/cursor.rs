@@ -10,7 +10,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use uuid::Uuid;
 
 use super::request::AsOf;
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Code, Error, ErrorKind, Result};
 use crate::types::{NamespaceId, WalSeq};
 
 const VERSION: u8 = 1;
@@ -59,7 +59,7 @@ impl Cursor {
 /// Builds the `cursor_invalid` error.
 pub(super) fn invalid(why: &str) -> Error {
     let message = format!("`cursor` is invalid: {why}");
-    Error::new(ErrorKind::InvalidRequest, "cursor_invalid", message)
+    Error::new(ErrorKind::InvalidRequest, Code::CursorInvalid, message)
 }
 
 fn read(text: &str, fingerprint: u64) -> Option<Cursor> {
@@ -103,7 +103,7 @@ mod tests {
         let text = cursor().to_text(11);
         assert_eq!(Cursor::parse(&text, 11).expect("reads"), cursor());
         let error = Cursor::parse(&text, 12).expect_err("another question");
-        assert_eq!(error.code(), "cursor_invalid");
+        assert_eq!(error.code(), Code::CursorInvalid);
     }
 
     #[test]

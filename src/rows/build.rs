@@ -14,7 +14,7 @@ use arrow::error::ArrowError;
 use super::sparse::SparseBuilder;
 use super::vectors::VectorBuilder;
 use super::{ids, layout};
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Code, Error, ErrorKind, Result};
 use crate::types::{
     AttrId, AttributeType, DocId, IdKind, NamespaceSchema, ScalarType, Timestamp, Value,
 };
@@ -369,7 +369,7 @@ pub fn push_bytes(builder: &mut BinaryBuilder, bytes: &[u8]) -> Result<()> {
 pub(super) fn column_too_large() -> Error {
     Error::new(
         ErrorKind::TooLarge,
-        "too_large",
+        Code::TooLarge,
         "one attribute's values in one batch exceed 2 GiB",
     )
 }

@@ -3,7 +3,7 @@
 use std::cell::{Cell, RefCell};
 
 use super::permit::{MemoryBudget, Permit};
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Code, Error, ErrorKind, Fact, Result};
 
 /// Minimum and maximum reservation step, bytes.
 const STEP_BYTES_MIN: u64 = 16 << 10;
@@ -45,8 +45,8 @@ impl Meter {
                  {charged}; send fewer or larger values at a time",
                 self.limit
             );
-            let error = Error::new(ErrorKind::TooLarge, "too_large", message);
-            return Err(error.with_detail("limit", self.limit));
+            let error = Error::new(ErrorKind::TooLarge, Code::TooLarge, message);
+            return Err(error.with_fact(Fact::Limit(self.limit)));
         }
         let reserved = self.reserved.get();
         if charged > reserved {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::clock::within_ms;
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Code, Error, ErrorKind, Result};
 
 /// Bytes per semaphore unit. Counts are 32-bit, so one-byte units would cap a budget at 4 GiB.
 const UNIT_BYTES: u64 = 4 << 10;
@@ -110,7 +110,7 @@ impl MemoryBudget {
             "memory for {} is smaller than the request: expected at most {total_bytes} bytes, found {bytes}",
             self.what
         );
-        Error::new(ErrorKind::TooLarge, "too_large", message)
+        Error::new(ErrorKind::TooLarge, Code::TooLarge, message)
     }
 
     fn exhausted(&self, bytes: u64, wait_ms: u64) -> Error {

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures::stream::{self, StreamExt, TryStreamExt};
 use tokio::sync::Mutex;
 
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::format::segment::{Footer, IdBlock, IdRead};
 use crate::lsm::Segment;
 use crate::runtime::ComputePool;
@@ -385,7 +385,7 @@ impl SegmentReader {
                 let path = &self.0.segment.index.path;
                 error
                     .within(&format!("object `{path}`"))
-                    .with_detail("object", path)
+                    .with_fact(Fact::Object(path.into()))
             }
             _ => error,
         }
@@ -404,7 +404,9 @@ impl SegmentReader {
             outcome => outcome,
         };
         opened.map_err(|error| match error.kind() {
-            ErrorKind::Corrupted => error.with_detail("object", &self.0.segment.index.path),
+            ErrorKind::Corrupted => {
+                error.with_fact(Fact::Object(self.0.segment.index.path.clone()))
+            }
             _ => error,
         })
     }
@@ -482,9 +484,9 @@ impl fmt::Debug for SegmentReader {
 pub fn missing(path: &str) -> Error {
     Error::new(
         ErrorKind::Unavailable,
-        "object_missing",
+        Code::ObjectMissing,
         format!("object `{path}` is missing: it may have been replaced"),
     )
-    .with_detail("object", path)
+    .with_fact(Fact::Object(path.into()))
     .with_retry_after_ms(1_000)
 }

@@ -10,7 +10,7 @@ use futures::future::join_all;
 use futures::stream::TryStreamExt;
 
 use super::{SegmentBatch, SegmentReader};
-use crate::error::ErrorKind;
+use crate::error::{Code, ErrorKind};
 use crate::filter::RowMask;
 use crate::format::segment::{object_ref, seal};
 use crate::lsm::{Deletions, Segment, SegmentId};
@@ -417,10 +417,7 @@ async fn missing_objects_are_said_to_be_missing() {
         (index, find.expect_err("no ids")),
         (index, opening.footer().await.expect_err("no footer")),
     ] {
-        assert_eq!(error.code(), "object_missing");
-        assert!(
-            error.details().contains(&("object", path.clone())),
-            "{error:?}"
-        );
+        assert_eq!(error.code(), Code::ObjectMissing);
+        assert!(error.object() == Some(path.as_str()), "{error:?}");
     }
 }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures::stream::{self, BoxStream, StreamExt};
 
 use super::reader::{OpenSegment, SegmentReader};
-use crate::error::{Error, Result};
+use crate::error::{Error, Fact, Result};
 use crate::filter::RowMask;
 use crate::format::segment::{Footer, VectorPage, VectorPages};
 use crate::rows::vectors::decode;
@@ -189,7 +189,7 @@ impl SegmentReader {
                     opened.footer.key(),
                     pages.dims()
                 ))
-                .with_detail("object", opened.footer.key()));
+                .with_fact(Fact::Object(opened.footer.key().to_string())));
             }
         };
         let (reader, each, purpose) = (self.clone(), Arc::new(each), purpose.clone());

@@ -17,7 +17,7 @@ use object_store::{BackoffConfig, ClientOptions, CredentialProvider, ObjectStore
 use super::StoreOptions;
 use super::provider::{ClientConfig, Provider};
 use super::transport::StoreConnector;
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Code, Error, ErrorKind, Result};
 
 /// Retries per credential request. A commit is never retried, so one failed refresh must not fail it.
 const CREDENTIAL_RETRIES: usize = 2;
@@ -105,7 +105,7 @@ pub(super) async fn fetch_credentials<C>(
             "no credentials for the store ({cause}): {}",
             provider.credential_sources()
         );
-        Error::new(ErrorKind::Unavailable, "no_credentials", message)
+        Error::new(ErrorKind::Unavailable, Code::NoCredentials, message)
     })
 }
 
@@ -124,7 +124,7 @@ fn invalid_settings(provider: Provider, error: &object_store::Error) -> Error {
     };
     Error::new(
         ErrorKind::InvalidRequest,
-        "invalid_store_url",
+        Code::InvalidStoreUrl,
         format!("{cause}: {}", provider.credential_sources()),
     )
 }

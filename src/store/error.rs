@@ -1,6 +1,6 @@
 //! Store errors, classified by whether the operation may have taken effect.
 
-use crate::error::{Error, ErrorKind};
+use crate::error::{Code, Error, ErrorKind};
 
 /// The reason reported when a create gets a 501.
 pub(super) const NO_PUT_IF_ABSENT: &str =
@@ -92,7 +92,7 @@ impl From<StoreError> for Error {
     fn from(error: StoreError) -> Self {
         Self::new(
             ErrorKind::Unavailable,
-            "store_unavailable",
+            Code::StoreUnavailable,
             error.to_string(),
         )
         .with_retry_after_ms(1_000)

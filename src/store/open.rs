@@ -8,7 +8,7 @@ use super::object::ObjectBucket;
 pub use super::options::StoreOptions;
 use super::provider::{ClientConfig, Provider};
 use super::{Bucket, key};
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Code, Error, ErrorKind, Result};
 
 /// Opens the bucket at `file:///abs/dir`, a plain path, `memory://`, `s3://bucket/prefix`, `gs://bucket/prefix` or
 /// `az://container/prefix`. Creates a missing local directory. Fetches credentials but does not contact the store.
@@ -167,5 +167,5 @@ pub fn provide_tls() {
 }
 
 fn bad_url(message: impl Into<String>) -> Error {
-    Error::new(ErrorKind::InvalidRequest, "invalid_store_url", message)
+    Error::new(ErrorKind::InvalidRequest, Code::InvalidStoreUrl, message)
 }

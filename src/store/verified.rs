@@ -71,7 +71,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::error::Error;
+    use crate::error::{Code, Error};
     use crate::store::Bucket;
     use crate::store::fault::{FaultLayer, FaultRates, ReadFault};
     use crate::store::object::ObjectBucket;
@@ -102,7 +102,7 @@ mod tests {
         faulty.script_reads([(5, ReadFault::Refuse)]);
         assert_eq!(
             read().await.expect_err("refused").code(),
-            "store_unavailable"
+            Code::StoreUnavailable
         );
         let missing = read_verified("none", || faulty.get("none"), decode).await;
         assert_eq!(missing.expect("an answer").found(), None);

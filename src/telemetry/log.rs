@@ -11,7 +11,7 @@ use tracing_subscriber::layer::{Context, SubscriberExt};
 use tracing_subscriber::{EnvFilter, Layer};
 
 use crate::config::{LogFormat, LogSettings};
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Code, Error, ErrorKind, Result};
 
 const LEVELS: [&str; 6] = ["error", "warn", "info", "debug", "trace", "off"];
 
@@ -101,7 +101,7 @@ fn parse_filter(level: &str) -> Result<EnvFilter> {
             "`log.level` is not a valid filter: expected error, warn, info, debug, trace, off or a list of \
              target=level, found `{level}`"
         );
-        Error::new(ErrorKind::InvalidRequest, "invalid_config", message)
+        Error::new(ErrorKind::InvalidRequest, Code::InvalidConfig, message)
     };
     let mut directives = level.split(',').map(str::trim);
     let is_level = |word: &str| LEVELS.iter().any(|level| level.eq_ignore_ascii_case(word));
@@ -254,7 +254,7 @@ mod tests {
     fn level_that_is_no_filter_is_refused() {
         for level in ["inf", "", "info,elacsym=loud", "elacsym"] {
             let error = parse_filter(level).expect_err(level);
-            assert_eq!(error.code(), "invalid_config");
+            assert_eq!(error.code(), Code::InvalidConfig);
         }
     }
 }

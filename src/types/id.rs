@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::limits;
-use crate::error::{Error, Result};
+use crate::error::{Code, Error, Result};
 
 /// A namespace's public name: `[A-Za-z0-9-_.]{1,128}`, not `.` or `..`.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -23,7 +23,7 @@ impl NamespaceName {
         } else {
             Err(Error::new(
                 crate::error::ErrorKind::InvalidRequest,
-                "invalid_namespace_name",
+                Code::InvalidNamespaceName,
                 format!(
                     "invalid namespace name `{}`: expected 1 to {} characters of A-Z a-z 0-9 - _ . other than `.` and `..`",
                     name.chars().take(200).collect::<String>(),

@@ -13,15 +13,14 @@ pub mod map;
 pub mod order_bits;
 pub mod schema;
 pub mod segment;
-pub mod sequence;
 pub mod settings;
 pub mod value;
 
+pub use crate::sequence::{self, Nonce, SegmentId, SlotHash, SlotName, WalSeq};
 pub use clock::{Clock, Entropy, Timestamp};
 pub use full_text::{Analysis, Factor, FullText, FullTextChange, Language, TextIndexes, Tokenizer};
 pub use id::{DocId, IdKind, IdRef, NamespaceId, NamespaceName};
 pub use map::{RowMap, RowSet};
 pub use schema::{AttrId, AttributeSchema, DistanceMetric, NamespaceSchema};
 pub use segment::{AttributeStats, Bound, FooterRef, ObjectRef, Stats};
-pub use sequence::{Nonce, SlotHash, SlotName, WalSeq};
 pub use value::{AttributeType, ScalarType, Value, VectorElement};

@@ -1,7 +1,7 @@
 //! Catching up with the log: drives `lsm::Advance` against the bucket.
 
 use super::{Proof, ReadSlot, Wal};
-use crate::error::Result;
+use crate::error::{Fact, Result};
 use crate::format::{Slot, path};
 use crate::lsm::{Advance, AdvanceEvent, AdvanceStep, ApplyOutcome, State};
 use crate::types::WalSeq;
@@ -50,7 +50,7 @@ impl Wal {
                     ReadSlot::Found(slot) => {
                         let found = advance.found(&slot.header, &slot.entry);
                         let (applied, next) = found.map_err(|error| {
-                            error.with_detail("object", path::slot(self.id, slot.header.slot))
+                            error.with_fact(Fact::Object(path::slot(self.id, slot.header.slot)))
                         })?;
                         adopted.push((*slot, applied));
                         next

@@ -10,7 +10,7 @@ mod proof;
 
 use std::sync::Arc;
 
-use crate::error::{Error, Result};
+use crate::error::{Error, Fact, Result};
 use crate::format::{Slot, path, wal as codec};
 use crate::lsm::{Anchor, Link, SlotHeader};
 use crate::store::{Bucket, StoreKind, VerifiedRead, read_verified};
@@ -158,7 +158,7 @@ fn check_location(key: &str, slot: SlotName, found: &SlotHeader) -> Result<()> {
         "object `{key}` is damaged: place: expected {slot}, found {}",
         found.slot
     ))
-    .with_detail("object", key)
-    .with_detail("expected", format_args!("place: {slot}"))
-    .with_detail("found", found.slot))
+    .with_fact(Fact::Object(key.into()))
+    .with_fact(Fact::Expected(format!("place: {slot}")))
+    .with_fact(Fact::Found(found.slot.to_string())))
 }

@@ -3,7 +3,7 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use bytes::Bytes;
-use elacsym::error::ErrorKind;
+use elacsym::error::{Code, ErrorKind};
 use elacsym::format::wal;
 use serde_json::Value;
 use xxhash_rust::xxh3::xxh3_128;
@@ -142,7 +142,7 @@ fn assert_unknown(golden: &Golden, bytes: &[u8], what: &str) {
     let error = refusal(golden, bytes, what);
     assert_eq!(
         error.code(),
-        "unknown_format",
+        Code::UnknownFormat,
         "{}, {what}: {error}",
         golden.object
     );

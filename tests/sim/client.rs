@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use elacsym::error::{Error, ErrorKind, Result};
+use elacsym::error::{Code, Error, ErrorKind, Result};
 use elacsym::namespace::{Engine, FlushOutcome, IdempotencyKey};
 use elacsym::query::reply::Reply;
 use elacsym::query::request::Consistency;
@@ -29,15 +29,15 @@ pub(crate) const DROPPED: usize = 1;
 /// Retry limit for a keyed write of unknown outcome.
 const REPEATS_MAX: u32 = 5;
 /// Error codes that describe a namespace or name rather than a failure.
-const SAYINGS: [&str; 5] = [
-    "namespace_read_only",
-    "by_filter_too_much",
+const EXPECTED_CODES: [Code; 5] = [
+    Code::NamespaceReadOnly,
+    Code::ByFilterTooMuch,
     NOT_RETAINED,
-    "namespace_exists",
-    "namespace_reaped",
+    Code::NamespaceExists,
+    Code::NamespaceReaped,
 ];
 /// An error code allowed for reads of historical states.
-pub(crate) const NOT_RETAINED: &str = "state_not_retained";
+pub(crate) const NOT_RETAINED: Code = Code::StateNotRetained;
 /// Timeout of a patient client, milliseconds.
 const PATIENCE_MS: u64 = 90_000;
 
@@ -76,7 +76,7 @@ pub(crate) enum CallError {
     /// An error that guarantees nothing changed.
     Refused,
     /// As above, but caused by the namespace's state; holds the error code.
-    Said(&'static str),
+    Said(Code),
     /// There is no such namespace.
     NotFound,
     /// The outcome is unknown.
@@ -574,7 +574,7 @@ impl Client {
             ErrorKind::NotFound => return CallError::NotFound,
             ErrorKind::OutcomeUnknown => return CallError::Lost,
             ErrorKind::InvalidRequest | ErrorKind::Gone | ErrorKind::Conflict
-                if SAYINGS.contains(&error.code()) =>
+                if EXPECTED_CODES.contains(&error.code()) =>
             {
                 return CallError::Said(error.code());
             }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use elacsym::error::{Error, Result};
+use elacsym::error::{Code, Error, Result};
 use elacsym::lsm::state::Lifecycle;
 use elacsym::lsm::{Rotation, State};
 use elacsym::manifest;
@@ -56,7 +56,7 @@ pub(crate) async fn sweep(world: &World, store: &Store, node: &Node, name: &Name
     for pass in ["first", "second"] {
         match node.engine.collect(name, false).await {
             Ok(collected) => world.count_many("garbage at the end", collected.objects),
-            Err(error) if error.code() == "namespace_not_found" => return,
+            Err(error) if error.code() == Code::NamespaceNotFound => return,
             Err(error) => world.alarm(format!("the {pass} pass over `{name}` failed: {error}")),
         }
     }

@@ -2,7 +2,7 @@
 
 use serde_json::Number;
 
-use crate::error::{Error, Result};
+use crate::error::{Error, Fact, Result};
 
 /// Reserved words; double-quote one to use it as an attribute name.
 const KEYWORDS: [&str; 14] = [
@@ -115,7 +115,7 @@ impl<'a> Lexer<'a> {
     fn malformed(&self, what: &str) -> Error {
         let root = self.root;
         Error::malformed(format!("`{root}`: at byte {}: {what}", self.start))
-            .with_detail("path", root)
+            .with_fact(Fact::Path(root.into()))
     }
 
     fn cut(&self, rest: &'a str) -> Result<(Token<'a>, usize)> {

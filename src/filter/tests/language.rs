@@ -3,7 +3,7 @@
 use serde_json::{Value as Json, json};
 
 use super::schema;
-use crate::error::ErrorKind;
+use crate::error::{Code, ErrorKind};
 use crate::filter::{BoundFilter, bind, parse};
 use crate::types::IdKind;
 use crate::types::limits::{
@@ -134,7 +134,7 @@ fn filter_of_wrong_shape_is_malformed_at_its_path() {
 #[test]
 fn operand_known_but_not_served_is_unsupported_by_name() {
     let error = parse(&json!(["a", "Lt", {"$ref_new": "a"}])).expect_err("refused");
-    assert_eq!(error.code(), "unsupported");
+    assert_eq!(error.code(), Code::Unsupported);
 }
 
 #[test]

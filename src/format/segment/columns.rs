@@ -14,7 +14,7 @@ use parquet::arrow::push_decoder::{ParquetPushDecoder, ParquetPushDecoderBuilder
 
 use super::footer::Footer;
 use super::parquet::with_field;
-use crate::error::{Error, Result};
+use crate::error::{Error, Fact, Result};
 use crate::types::AttrId;
 
 /// The name of the first column of a read without ids: the number of the row in the segment, UInt32.
@@ -247,7 +247,7 @@ fn decode_error(key: &str, error: parquet::errors::ParquetError) -> Error {
     Error::corrupted(format!(
         "object `{key}` is damaged: cannot decode its columns"
     ))
-    .with_detail("object", key)
+    .with_fact(Fact::Object(key.into()))
     .with_source(error)
 }
 

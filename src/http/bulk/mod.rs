@@ -24,7 +24,7 @@ use super::dto::namespace::schema_view;
 use super::error::Problem;
 use super::extension::Parameters;
 use super::extract::{Author, Namespace, StartTime, half_digest, idempotency_text};
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Error, ErrorKind, Fact, Result};
 use crate::files::plan::plan;
 use crate::files::{Failure, Piece};
 use crate::namespace::bind::bind;
@@ -103,9 +103,9 @@ pub(super) async fn load(
         Err(LoadError::Problem(problem)) => Err(problem),
         // Report the committed progress with the error.
         Err(LoadError::Error(error)) => Err(error
-            .with_detail("rows_upserted", report.rows_upserted)
-            .with_detail("commits", report.commits)
-            .with_detail("seq", report.seq)
+            .with_fact(Fact::RowsUpserted(report.rows_upserted))
+            .with_fact(Fact::Commits(report.commits))
+            .with_fact(Fact::Seq(report.seq))
             .into()),
     }
 }
@@ -288,7 +288,7 @@ impl Loader<'_> {
                     piece.lines.drain(..n_rows);
                 }
                 Err(error) => {
-                    let row = error.detail("row").and_then(|row| row.parse().ok());
+                    let row = error.row();
                     let Some(row) = row.filter(|row: &usize| *row < n_rows) else {
                         return Err(error);
                     };
@@ -313,7 +313,7 @@ impl Loader<'_> {
     fn refuse(&mut self, failure: Failure) -> Result<()> {
         if !self.options.skips {
             let message = format!("line {}: {}", failure.line, failure.error);
-            return Err(Error::invalid(message).with_detail("line", failure.line));
+            return Err(Error::invalid(message).with_fact(Fact::Line(failure.line)));
         }
         self.report.rows_failed += 1;
         if self.report.failures.len() < REPORTED_FAILURES_MAX {

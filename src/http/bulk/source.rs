@@ -13,7 +13,7 @@ use super::super::error::Problem;
 use super::super::extract::half_digest;
 use super::options::LoadOptions;
 use super::spool::Spool;
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Code, Error, ErrorKind, Result};
 use crate::files::columns::Columns;
 use crate::files::declared::TypeCoercion;
 use crate::files::json::{RawDocuments, Splitter};
@@ -381,7 +381,7 @@ fn format_of(headers: &HeaderMap, options: &LoadOptions) -> std::result::Result<
                 "content type: expected application/x-ndjson, application/json, text/csv, application/vnd.apache.parquet or \
                  application/vnd.apache.arrow.stream, found `{found}`; or set the format in the query string (`format=csv`)"
             );
-            let error = Error::new(ErrorKind::InvalidRequest, "unsupported_format", message);
+            let error = Error::new(ErrorKind::InvalidRequest, Code::UnsupportedFormat, message);
             Err(Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, error))
         }
     }
@@ -407,7 +407,11 @@ fn decompressor_for(headers: &HeaderMap) -> std::result::Result<Decompressor, Pr
             let message = format!(
                 "unsupported `Content-Encoding`: expected gzip, zstd or identity, found `{found}`"
             );
-            let error = Error::new(ErrorKind::InvalidRequest, "unsupported_encoding", message);
+            let error = Error::new(
+                ErrorKind::InvalidRequest,
+                Code::UnsupportedEncoding,
+                message,
+            );
             Err(Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, error))
         }
     }

@@ -11,7 +11,7 @@ use serde_json::{Map, Value};
 use super::escapes;
 use super::not_json::not_json;
 use super::value::Name;
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::runtime::Meter;
 
 /// Maximum characters of input quoted in a message.
@@ -257,18 +257,15 @@ fn at_path(error: Error, path: &str) -> Error {
     if path.is_empty() {
         return error;
     }
-    let message = format!("`{path}`: {}", error.message());
-    let mut placed = Error::new(error.kind(), error.code(), message);
-    for (key, value) in error.details() {
-        placed = placed.with_detail(key, value);
-    }
-    placed.with_detail("path", path)
+    error
+        .within(&format!("`{path}`"))
+        .with_fact(Fact::Path(path.into()))
 }
 
 /// 400: a field, value or form that this version does not support.
 pub(super) fn unsupported(what: impl fmt::Display) -> Error {
     let message = format!("{what} is not supported by this version");
-    Error::new(ErrorKind::InvalidRequest, "unsupported", message)
+    Error::new(ErrorKind::InvalidRequest, Code::Unsupported, message)
 }
 
 /// 422: a type mismatch, worded as serde does.
@@ -325,7 +322,7 @@ pub(super) fn unknown_field_for(name: &str, form: &str) -> Error {
 
 fn unknown(name: &str, hint: &str) -> Error {
     let message = format!("unknown field `{}`{hint}", clip(name));
-    Error::new(ErrorKind::InvalidRequest, "unknown_field", message)
+    Error::new(ErrorKind::InvalidRequest, Code::UnknownField, message)
 }
 
 /// Truncates input for quoting in a message.

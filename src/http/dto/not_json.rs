@@ -4,7 +4,7 @@ use std::str;
 
 use encoding_rs::WINDOWS_1252;
 
-use crate::error::{Error, ErrorKind};
+use crate::error::{Code, Error, ErrorKind};
 use crate::files::json;
 
 /// Maximum characters of input quoted in a message.
@@ -16,7 +16,7 @@ pub(super) fn not_json(body: &[u8], error: &serde_json::Error) -> Error {
         .or_else(|| no_utf8(body))
         .or_else(|| word(body, error))
         .unwrap_or_else(|| format!("the body is not JSON: {error}{}", found(body, error)));
-    Error::new(ErrorKind::InvalidRequest, "not_json", cause)
+    Error::new(ErrorKind::InvalidRequest, Code::NotJson, cause)
 }
 
 /// Detects UTF-16 and UTF-32 from a byte order mark or the zero bytes in the first character, which is ASCII.

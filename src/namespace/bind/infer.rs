@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::error::{Error, Result};
+use crate::error::{Error, Fact, Result};
 use crate::rows::raw::{self, Mismatch};
 use crate::types::document::{Document, RawValue};
 use crate::types::{AttributeType, NamespaceSchema, RowSet, ScalarType, VectorElement, schema};
@@ -152,7 +152,7 @@ pub(super) fn at(what: &str, row: usize, document: &Document, error: &Error) -> 
         error.code(),
         format!("{}: {}", place(what, row, document), error.message()),
     )
-    .with_detail("row", row)
+    .with_fact(Fact::Row(row))
 }
 
 /// Builds a type mismatch error that names the row and attribute.
@@ -169,7 +169,7 @@ pub(super) fn mismatch(
         place(what, row, document),
         found.describe()
     ))
-    .with_detail("row", row)
+    .with_fact(Fact::Row(row))
 }
 
 /// Names a row by index and id.

@@ -12,7 +12,7 @@ use arrow::array::RecordBatch;
 pub use condition::BoundCondition;
 pub use schema::{bind_schema, lists_to_cast};
 
-use crate::error::{Error, Result};
+use crate::error::{Error, Fact, Result};
 use crate::filter::{self, BoundFilter};
 use crate::rows::{Cast, PatchedAttribute, raw};
 use crate::types::condition::Condition;
@@ -235,14 +235,14 @@ fn bind_ids(schema: &mut NamespaceSchema, write: &WriteBatch) -> Result<Ids> {
     let mut bind = |place: &str, at: usize, id: &RawValue| -> Result<DocId> {
         let id = raw::doc_id(kind, id).map_err(|error| {
             let message = format!("{place} {at}: {}", error.message());
-            Error::invalid(message).with_detail("row", at)
+            Error::invalid(message).with_fact(Fact::Row(at))
         })?;
         kind = Some(id.kind());
         if !seen.insert(id.clone()) {
             return Err(Error::invalid(format!(
                 "{place} {at}: id `{id}` occurs twice in one request"
             ))
-            .with_detail("row", at));
+            .with_fact(Fact::Row(at)));
         }
         Ok(id)
     };

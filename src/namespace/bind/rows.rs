@@ -6,7 +6,7 @@ use arrow::array::RecordBatch;
 
 use super::UPSERT;
 use super::infer::{at, mismatch, place};
-use crate::error::{Error, Result};
+use crate::error::{Error, Fact, Result};
 use crate::rows::PatchedAttribute;
 use crate::rows::build::{ColumnBuilder, ColumnKind, RowsBuilder, push_bytes};
 use crate::rows::layout;
@@ -143,7 +143,7 @@ fn build_rows(
                 place(what, row, document),
                 limits::DOCUMENT_BYTES_MAX
             ))
-            .with_detail("row", row));
+            .with_fact(Fact::Row(row)));
         }
         rows.end_row(id);
     }

@@ -296,7 +296,7 @@ async fn write_run(
         }
         Ok::<_, Error>(())
     };
-    let error = logged.await.err().map(|error| match error.detail("row") {
+    let error = logged.await.err().map(|error| match error.row() {
         // The row number refers to an earlier batch, not the caller's current one.
         Some(_) => Error::invalid(format!(
             "the schema changed during the load: {}",

@@ -24,7 +24,7 @@ use super::backoff::BackgroundJob;
 use super::claims::Claims;
 use super::handle::{Namespace, View};
 use super::read::{is_missing, segment_in};
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Code, Error, ErrorKind, Result};
 use crate::lsm::entry::ClaimKind;
 use crate::lsm::pick::{self, Reason};
 use crate::lsm::state::Lifecycle;
@@ -215,7 +215,7 @@ impl Namespace {
                     .backoff
                     .until(now.saturating_add(again_ms));
             }
-            Err(error) if error.code() == "namespace_not_found" => gone = true,
+            Err(error) if error.code() == Code::NamespaceNotFound => gone = true,
             Err(error) => self.note_merge_failure(&error),
         }
         // The same task handles merges that became due meanwhile.
@@ -313,7 +313,7 @@ impl Namespace {
         let removed = match merged {
             Ok(removed) => removed,
             Err(error) => {
-                span.fail(error.code());
+                span.fail(error.code().name());
                 self.note_unreadable(&error, &view);
                 self.consider_repair(&error);
                 self.abort(ClaimKind::Compact, claim).await;

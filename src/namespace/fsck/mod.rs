@@ -16,7 +16,7 @@ mod tests;
 use std::sync::Arc;
 
 use super::handle::not_found;
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Code, Error, ErrorKind, Result};
 use crate::format::record::{self, Genesis, StoreRecord};
 use crate::format::references::Reachability;
 use crate::format::{corrupt, dirty, path};
@@ -425,5 +425,5 @@ impl Checker<'_> {
 
 /// Whether an error concerns an object rather than access to the store.
 fn is_verdict(error: &Error) -> bool {
-    error.kind() == ErrorKind::Corrupted || error.code() == "unknown_format"
+    error.kind() == ErrorKind::Corrupted || error.code() == Code::UnknownFormat
 }

@@ -2,7 +2,7 @@
 
 use super::survey::Survey;
 use super::{Checker, Finding, Verdict, is_verdict};
-use crate::error::Result;
+use crate::error::{Code, Result};
 use crate::format::deletions;
 use crate::format::references::Bitmap;
 use crate::format::segment::{BlockSums, FileCheck, Footer};
@@ -20,7 +20,7 @@ impl Checker<'_> {
             let footer = match read_footer(&*self.bucket, segment).await {
                 Ok(footer) => Some(footer),
                 Err(error) if is_verdict(&error) => None,
-                Err(error) if error.code() == "object_missing" => None,
+                Err(error) if error.code() == Code::ObjectMissing => None,
                 Err(error) => return Err(error),
             };
             let sums = footer.as_ref().map(Footer::index_sums);

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::*;
+use crate::error::Code;
 use crate::format::deletions;
 use crate::format::references::Bitmap;
 use crate::format::segment::object_ref;
@@ -231,7 +232,7 @@ async fn check_of_an_unknown_name_is_not_found() {
     let (bucket, _) = flushed().await;
     let other = NamespaceName::parse("other").expect("a legal name");
     let error = check(bucket, clock(), entropy(), Some(&other), &mut |_| {}).await;
-    assert_eq!(error.expect_err("none").code(), "namespace_not_found");
+    assert_eq!(error.expect_err("none").code(), Code::NamespaceNotFound);
 }
 
 #[tokio::test]
@@ -343,7 +344,7 @@ async fn check_tells_whether_marked_objects_are_still_damaged() {
         allow_degraded: false,
     };
     let answer = engine.query(&name(), all).await;
-    assert_eq!(answer.expect_err("damaged").code(), "data_corrupt");
+    assert_eq!(answer.expect_err("damaged").code(), Code::DataCorrupt);
     engine.finish().await;
     let told = async || {
         let (done, found) = run(&bucket).await;

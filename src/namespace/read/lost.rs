@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::lsm::state::Lifecycle;
 use crate::lsm::{Segment, SegmentId};
 use crate::namespace::handle::{Namespace, View};
@@ -23,7 +23,7 @@ pub(in crate::namespace) enum MissingObject {
 
 /// Whether an error reports a missing object.
 pub(in crate::namespace) fn is_missing(error: &Error) -> bool {
-    error.code() == "object_missing"
+    error.code() == Code::ObjectMissing
 }
 
 impl Namespace {
@@ -43,8 +43,7 @@ pub(in crate::namespace) fn classify_missing(error: Error, newest: &Arc<View>) -
     if newest.state.life != Lifecycle::Live {
         return MissingObject::Replaced(Arc::clone(newest));
     }
-    let object = error.details().iter().find(|(name, _)| *name == "object");
-    let Some(object) = object.map(|(_, object)| object.clone()) else {
+    let Some(object) = error.object() else {
         return MissingObject::Replaced(Arc::clone(newest));
     };
     let mut segments = newest.state.segments.iter();
@@ -56,9 +55,9 @@ pub(in crate::namespace) fn classify_missing(error: Error, newest: &Arc<View>) -
         "object `{object}` is missing: the state at {} refers to it",
         newest.seq
     ))
-    .with_detail("object", &object)
-    .with_detail("expected", "the object")
-    .with_detail("found", "none")
+    .with_fact(Fact::Object(object.into()))
+    .with_fact(Fact::Expected("the object".into()))
+    .with_fact(Fact::Found("none".into()))
     .with_source(error);
     MissingObject::Lost(of_segment(lost, segment))
 }
@@ -66,19 +65,18 @@ pub(in crate::namespace) fn classify_missing(error: Error, newest: &Arc<View>) -
 /// Attaches the segment id to a corruption or missing-object error. Other errors pass through.
 pub(in crate::namespace) fn of_segment(error: Error, segment: &Segment) -> Error {
     let about_objects = error.kind() == ErrorKind::Corrupted || is_missing(&error);
-    let named = error.details().iter().any(|(name, _)| *name == "segment");
+    let named = error.segment().is_some();
     match about_objects && !named {
-        true => error.with_detail("segment", segment.id),
+        true => error.with_fact(Fact::Segment(segment.id)),
         false => error,
     }
 }
 
 /// The segment of a view that an error is about.
 pub(in crate::namespace) fn segment_in(error: &Error, view: &View) -> Option<SegmentId> {
-    let named = error.details().iter().find(|(name, _)| *name == "segment");
-    let (_, named) = named?;
+    let named = error.segment()?;
     let mut ids = view.state.segments.iter().map(|segment| segment.id);
-    ids.find(|id| id.to_string() == *named)
+    ids.find(|id| *id == named)
 }
 
 /// Describes the data missing from a response that skips the segments in `left_out`.

@@ -46,7 +46,7 @@ use futures::stream::{self, StreamExt, TryStreamExt};
 
 use super::ahead::while_proving;
 use super::handle::{Namespace, View};
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Code, Error, ErrorKind, Result};
 use crate::lsm::SegmentId;
 use crate::lsm::state::Lifecycle;
 use crate::query;
@@ -388,7 +388,7 @@ impl Namespace {
                 }
                 Err(Error::new(
                     ErrorKind::InvalidRequest,
-                    "min_seq_not_reached",
+                    Code::MinSeqNotReached,
                     format!(
                         "`min_seq` lies in the future: expected at most {}, found {min_seq}",
                         view.seq

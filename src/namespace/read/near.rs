@@ -215,7 +215,7 @@ async fn search_readable(
         };
         let is_of = |one: &&ClusteredPart| {
             let path = one.part.reader.segment().index.path.as_str();
-            error.detail("object") == Some(path)
+            error.object() == Some(path)
         };
         let Some(unread) = all.iter().find(is_of).map(|one| one.part.clone()) else {
             return Err(error);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::lsm::state::Lifecycle;
 use crate::namespace::handle::{Namespace, View};
 use crate::namespace::open;
@@ -132,18 +132,18 @@ impl Namespace {
 pub(super) fn not_retained(name: &NamespaceName, seq: WalSeq, newest: WalSeq) -> Error {
     Error::new(
         ErrorKind::Gone,
-        "state_not_retained",
+        Code::StateNotRetained,
         format!("the state of namespace `{name}` at {seq} is no longer retained: restart from the newest state, at {newest}"),
     )
-    .with_detail("seq", seq)
-    .with_detail("newest_seq", newest)
+    .with_fact(Fact::Seq(seq))
+    .with_fact(Fact::NewestSeq(newest))
 }
 
 fn not_reached(seq: WalSeq, newest: WalSeq) -> Error {
     Error::new(
         ErrorKind::InvalidRequest,
-        "as_of_not_reached",
+        Code::AsOfNotReached,
         format!("`as_of.seq` lies in the future: expected at most {newest}, found {seq}"),
     )
-    .with_detail("newest_seq", newest)
+    .with_fact(Fact::NewestSeq(newest))
 }

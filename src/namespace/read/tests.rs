@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::fetch;
 use super::scan::{self, ScanStats};
 use super::source::Source;
-use crate::error::Result;
+use crate::error::{Code, Result};
 use crate::filter::{self, RowMask, Target};
 use crate::lsm::{Segment, Tail};
 use crate::query::bind::{BoundQuery, BoundRank};
@@ -519,7 +519,7 @@ async fn query_of_a_missing_object_says_so() {
     let path = &world.segments[1].parquet.path;
     world.bucket.delete(path).await.expect("it is gone");
     let error = ask(&world.spread(), &world.nearest(5)).await;
-    assert_eq!(error.expect_err("no vectors").code(), "object_missing");
+    assert_eq!(error.expect_err("no vectors").code(), Code::ObjectMissing);
 }
 
 #[tokio::test]

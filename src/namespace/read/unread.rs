@@ -36,7 +36,7 @@ impl UnreadableIndexes {
             Err(error) => error,
         };
         let is_lost = error.kind() == ErrorKind::Corrupted || is_missing(&error);
-        if !is_lost || error.detail("object") != Some(segment.index.path.as_str()) {
+        if !is_lost || error.object() != Some(segment.index.path.as_str()) {
             return Err(error);
         }
         let mut failures = self.0.lock();
@@ -62,10 +62,11 @@ impl UnreadableIndexes {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::error::Fact;
     use crate::lsm::tests::segment;
 
     fn damaged(object: &str) -> Result<u8> {
-        Err(Error::corrupted("damaged").with_detail("object", object))
+        Err(Error::corrupted("damaged").with_fact(Fact::Object(object.into())))
     }
 
     fn of(claim: u64, rows: u64) -> Segment {
@@ -99,7 +100,7 @@ mod tests {
         let others = [
             damaged("p"),
             damaged("other"),
-            Err(Error::unavailable("busy").with_detail("object", &one.index.path)),
+            Err(Error::unavailable("busy").with_fact(Fact::Object(one.index.path.clone()))),
             Err(Error::corrupted("unnamed")),
         ];
         for other in others {

@@ -8,7 +8,7 @@ use super::json::{schema, upsert_json};
 use super::tools::{copied, flush, orphans, view, write};
 use super::written::positions;
 use super::*;
-use crate::error::Result;
+use crate::error::{Code, Result};
 use crate::namespace::BulkLoad;
 use crate::runtime::clock::sleep_ms;
 use crate::store::fault::Point;
@@ -169,7 +169,7 @@ async fn run_is_refused_by_a_namespace_that_became_read_only_or_was_deleted() {
         other.configure(&name(), change).await.expect("a change");
     })
     .await;
-    assert_eq!(loaded.expect_err("refused").code(), "namespace_read_only");
+    assert_eq!(loaded.expect_err("refused").code(), Code::NamespaceReadOnly);
     assert_eq!(rows(&cold).await.len(), 200);
     let (cold, loaded) = interrupted(&batches, async |_, other| {
         other.delete(&name()).await.expect("deleted")
@@ -246,11 +246,8 @@ async fn bad_row_is_refused_at_once_and_a_new_attribute_keeps_the_order() {
             .await
             .expect("valid rows");
         assert_eq!(
-            load.write(&bad, None)
-                .await
-                .expect_err("refused")
-                .detail("row"),
-            Some("0")
+            load.write(&bad, None).await.expect_err("refused").row(),
+            Some(0)
         );
     }
     load.flush().await.expect("a load");

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use super::*;
+use crate::error::Code;
 use crate::format::deletions::INLINE_BYTES_MAX;
 use crate::query::reply::Reply;
 
@@ -128,7 +129,7 @@ async fn query_with_a_damaged_segment_is_an_error_unless_it_allows_to_lack_its_r
                 continue;
             }
             let error = refused.expect_err(&case);
-            assert_eq!(error.code(), "data_corrupt", "{case}: {error:?}");
+            assert_eq!(error.code(), Code::DataCorrupt, "{case}: {error:?}");
             assert!(error.message().contains(&key), "{case}: {error}");
             for _ in 0..2 {
                 let reply = engine.query(&name(), may_lack()).await.expect(&case);
@@ -193,7 +194,7 @@ async fn flush_of_a_namespace_with_a_damaged_segment_fails_and_loses_nothing() {
     assert!(reply.degraded.is_some());
     // The tail's deletions in this segment cannot be resolved, and a flush must not lose them.
     let error = engine.flush(&name()).await.expect_err("it cannot be read");
-    assert_eq!(error.code(), "data_corrupt");
+    assert_eq!(error.code(), Code::DataCorrupt);
     bucket.put(key, bytes).await.expect("a put");
     let before = rows(&engine).await;
     engine.flush(&name()).await.expect("a flush");

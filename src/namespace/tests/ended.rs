@@ -2,6 +2,7 @@
 
 use super::tools::{count_of, flush, orphans, write};
 use super::*;
+use crate::error::Code;
 use crate::format::path;
 use crate::format::record::NameRecord;
 use crate::lsm::Entry;
@@ -55,7 +56,7 @@ async fn namespace_deleted_by_mistake_comes_back_as_it_was() {
     for (deleting, undeleting) in [(&a, &b), (&b, &a), (&a, &a)] {
         deleting.delete(&name()).await.expect("dropped");
         let error = undeleting.query(&name(), all()).await.expect_err("gone");
-        assert_eq!(error.code(), "namespace_not_found");
+        assert_eq!(error.code(), Code::NamespaceNotFound);
         assert_eq!(reap(&a).await.waiting, 1);
         undeleting.undelete(&name()).await.expect("it is back");
         for engine in [&a, &b, &keeping(&bucket, 3, 0)] {
@@ -82,7 +83,7 @@ async fn undelete_of_what_lives_or_never_was_changes_nothing() {
     let bucket = memory();
     let engine = keeping(&bucket, 1, u64::MAX);
     let error = engine.undelete(&name()).await.expect_err("it never was");
-    assert_eq!(error.code(), "namespace_not_found");
+    assert_eq!(error.code(), Code::NamespaceNotFound);
     library(&engine).await;
     engine.delete(&name()).await.expect("dropped");
     write(&engine, upsert([(9, 90)])).await;
@@ -92,7 +93,7 @@ async fn undelete_of_what_lives_or_never_was_changes_nothing() {
         .expect_err("the name is taken");
     assert_eq!(
         (error.code(), error.kind()),
-        ("namespace_exists", ErrorKind::Conflict)
+        (Code::NamespaceExists, ErrorKind::Conflict)
     );
     assert_eq!(rows(&engine).await, [(9, 90)]);
 }
@@ -117,7 +118,7 @@ async fn namespace_past_its_grace_leaves_its_birth_and_its_end_and_the_name_is_f
     let error = engine.undelete(&name()).await.expect_err("it is over");
     assert_eq!(
         (error.code(), error.kind()),
-        ("namespace_reaped", ErrorKind::Gone)
+        (Code::NamespaceReaped, ErrorKind::Gone)
     );
     // The marker is deleted last.
     assert_eq!(reap(&engine).await, ReapReport::default());
@@ -129,7 +130,7 @@ async fn namespace_past_its_grace_leaves_its_birth_and_its_end_and_the_name_is_f
         []
     );
     let error = stale.query(&name(), all()).await.expect_err("gone");
-    assert_eq!(error.code(), "namespace_not_found");
+    assert_eq!(error.code(), Code::NamespaceNotFound);
     // A stale writer writes to a new incarnation.
     write(&stale, upsert([(5, 50)])).await;
     assert_eq!(rows(&engine).await, [(5, 50)]);
@@ -177,7 +178,7 @@ async fn reader_whose_files_went_with_the_namespace_is_told_that_it_is_gone() {
         ..all()
     };
     let error = reader.query(&name(), eventual).await.expect_err("gone");
-    assert_eq!(error.code(), "namespace_not_found", "{error}");
+    assert_eq!(error.code(), Code::NamespaceNotFound, "{error}");
 }
 
 #[tokio::test]
@@ -284,7 +285,11 @@ async fn ends_and_returns_on_a_store_that_fails_come_out_whole() {
         match calm.query(&name(), all()).await {
             Ok(_) => returned += 1,
             Err(error) => {
-                assert_eq!(error.code(), "namespace_not_found", "seed {seed}: {error}");
+                assert_eq!(
+                    error.code(),
+                    Code::NamespaceNotFound,
+                    "seed {seed}: {error}"
+                );
                 calm.undelete(&name()).await.expect("it comes back");
             }
         }
@@ -329,7 +334,7 @@ async fn grace_counts_from_the_last_deletion() {
     dated.pass_ms(10_000);
     assert_eq!(reap(&engine).await.namespaces, 1);
     let error = engine.undelete(&name()).await.expect_err("it is over");
-    assert_eq!(error.code(), "namespace_reaped");
+    assert_eq!(error.code(), Code::NamespaceReaped);
 }
 
 #[tokio::test]
@@ -346,7 +351,7 @@ async fn undelete_that_died_half_way_is_finished_by_whoever_asks_next() {
     write(&stale, upsert([(8, 80)])).await;
     assert_eq!(rows(&engine).await.len(), expected.len() + 1);
     let error = engine.undelete(&name()).await.expect_err("it is back");
-    assert_eq!(error.code(), "namespace_exists");
+    assert_eq!(error.code(), Code::NamespaceExists);
 }
 
 #[tokio::test]
@@ -376,7 +381,7 @@ async fn slot_that_reaches_a_removed_log_is_removed_too() {
     reap(&engine).await;
     assert_eq!(keys_of(&bucket, id).await.len(), 2);
     let error = stale.flush(&name()).await.expect_err("it is gone");
-    assert_eq!(error.code(), "namespace_not_found");
+    assert_eq!(error.code(), Code::NamespaceNotFound);
     stale.finish().await;
     engine.mark_strays(false).await.expect("a look");
     reap(&engine).await;

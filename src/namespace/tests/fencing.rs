@@ -1,6 +1,7 @@
 //! Fencing of stalled flushers: concurrent commits survive, and the late commit has no effect.
 
 use super::*;
+use crate::error::Code;
 use crate::namespace::FlushOutcome;
 use crate::store::fault::{Pause, Point};
 use crate::types::{Clock, limits};
@@ -100,7 +101,7 @@ async fn flusher_that_wakes_after_others_flushed_commits_nothing() {
             .expect("a commit");
         let late = stalled.wake().await;
         let code = late.as_ref().err().map(|error| error.code());
-        assert_eq!(code, Some("flush_superseded"), "{at}: {late:?}");
+        assert_eq!(code, Some(Code::FlushSuperseded), "{at}: {late:?}");
         stalled.assert_rows(&[(2, 20), (3, 3)]).await;
         stalled.first.flush(&name()).await.expect("a flush");
         stalled.assert_rows(&[(2, 20), (3, 3)]).await;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::tools::{by_year, count_of};
 use super::*;
+use crate::error::Code;
 use crate::lsm::Rotation;
 use crate::namespace::{EngineOptions, FlushOutcome};
 use crate::runtime::clock::sleep_ms;
@@ -246,7 +247,7 @@ async fn flushes_of_two_engines_at_once_both_end_and_lose_nothing() {
         let (one, other) = (name(), name());
         let (one, other) = tokio::join!(a.flush(&one), b.flush(&other));
         for flushed in [one, other] {
-            let fine = |code: &str| code == "flush_superseded";
+            let fine = |code: Code| code == Code::FlushSuperseded;
             assert!(
                 flushed
                     .as_ref()
@@ -494,7 +495,7 @@ async fn full_tail_of_a_restarted_engine_is_flushed_and_takes_writes_again() {
     };
     let restarted = Engine::new(world, options);
     let refused = restarted.write(&name(), delete(&[1]), None).await;
-    assert_eq!(refused.expect_err("full").code(), "tail_full");
+    assert_eq!(refused.expect_err("full").code(), Code::TailFull);
     sleep_ms(1_000).await;
     restarted
         .write(&name(), delete(&[1]), None)

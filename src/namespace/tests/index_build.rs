@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::tools::{by_year, copied, count_of, flush, from, orphans, view, write};
 use super::*;
+use crate::error::{Code, Fact};
 use crate::index::IndexCoverage;
 use crate::query::request::{Aggregate, Fold, GroupBy, Paging, QueryRequest, Subquery};
 use crate::runtime::clock::sleep_ms;
@@ -407,15 +408,10 @@ async fn query_that_would_look_at_too_many_rows_one_by_one_is_refused_until_the_
     };
     for refused in asked(&engine).await {
         let error = refused.expect_err("too many");
-        assert_eq!(error.code(), "index_building");
+        assert_eq!(error.code(), Code::IndexBuilding);
         assert_eq!(error.kind(), ErrorKind::Unavailable);
         assert!(error.retry_after_ms().is_some());
-        let details = [("rows_indexed", "0"), ("rows", "200011")];
-        let found = error
-            .details()
-            .iter()
-            .map(|(name, fact)| (*name, fact.as_str()));
-        assert_eq!(found.collect::<Vec<_>>(), details);
+        assert_eq!(error.facts(), [Fact::RowsIndexed(0), Fact::Rows(200_011)]);
     }
     // Queries that do not need the index succeed.
     engine.query(&name(), few(all())).await.expect("a reply");

@@ -1,6 +1,7 @@
 //! Lifecycle races: slow opens, and drops that hit faults or another incarnation.
 
 use super::*;
+use crate::error::Code;
 use crate::store::StoreKind;
 use crate::store::case_folding::CaseInsensitiveBucket;
 use crate::store::fault::Point;
@@ -83,7 +84,7 @@ async fn name_that_a_file_system_folds_onto_another_is_refused_and_changes_nothi
     ] {
         assert_eq!(
             outcome.expect_err("a collision").code(),
-            "namespace_case_conflict"
+            Code::NamespaceCaseConflict
         );
     }
     assert_eq!(

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use super::*;
+use crate::error::Code;
 use crate::format::path::KeyKind;
 use crate::format::record::{self, Marker};
 
@@ -42,7 +43,7 @@ async fn damage_is_marked_once_and_told_by_health_and_metrics() {
     assert_eq!(engine.health().await.quarantined_objects, 0);
     for _ in 0..5 {
         let error = engine.query(&name(), all()).await.expect_err("damaged");
-        assert_eq!(error.code(), "data_corrupt");
+        assert_eq!(error.code(), Code::DataCorrupt);
     }
     engine.finish().await;
     let [mark] = keys(&bucket, path::QUARANTINE)
@@ -80,7 +81,7 @@ async fn marker_that_cannot_be_written_hides_nothing() {
     let engine = engine_on(Arc::clone(&faulty) as Arc<dyn Bucket>, 2);
     for _ in 0..3 {
         let error = engine.query(&name(), all()).await.expect_err("damaged");
-        assert_eq!(error.code(), "data_corrupt");
+        assert_eq!(error.code(), Code::DataCorrupt);
         assert!(error.message().contains(&key), "{error}");
         engine.shared.tasks.join_all().await;
     }

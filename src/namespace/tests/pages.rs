@@ -2,6 +2,7 @@
 
 use super::tools::{by_year, count_of, flush, write};
 use super::*;
+use crate::error::Code;
 use crate::lsm::Rotation;
 use crate::query::cursor::Cursor;
 use crate::query::reply::QueryResponse;
@@ -178,7 +179,7 @@ async fn state_of_the_past_is_read_from_the_log_by_a_node_that_never_had_it() {
     assert_eq!(opened(), seen.len() as u64 - 1);
     let future = reader.ask(&name(), &at(all(), WalSeq(9_999))).await;
     let error = future.expect_err("it is not there yet");
-    assert_eq!(error.code(), "as_of_not_reached");
+    assert_eq!(error.code(), Code::AsOfNotReached);
 }
 
 #[tokio::test]
@@ -233,7 +234,7 @@ async fn state_beyond_the_log_is_gone_and_says_so() {
     assert_eq!(rows.first(), Some(&11));
     let reader = engine_on(bucket, 2);
     let error = reader.ask(&name(), &asked).await.expect_err("truncated");
-    assert_eq!(error.code(), "state_not_retained");
+    assert_eq!(error.code(), Code::StateNotRetained);
     assert_eq!(error.kind(), ErrorKind::Gone);
 }
 
@@ -278,7 +279,7 @@ async fn log_of_the_history_stays_and_goes_with_the_next_look_once_that_is_over(
     writer.find_unflushed(&name()).await.expect("a look");
     assert!(slots().await < n_slots / 2, "of {n_slots}");
     let error = past(3).await.expect_err("it is over");
-    assert_eq!(error.code(), "state_not_retained");
+    assert_eq!(error.code(), Code::StateNotRetained);
 }
 
 #[tokio::test]
@@ -291,11 +292,11 @@ async fn cursor_of_a_namespace_that_was_dropped_is_gone_also_under_the_same_name
     a.delete(&name()).await.expect("dropped");
     let asked = page(all(), 10, Some(cursor));
     let error = a.ask(&name(), &asked).await.expect_err("dropped");
-    assert_eq!(error.code(), "namespace_not_found");
+    assert_eq!(error.code(), Code::NamespaceNotFound);
     library(&a).await;
     for engine in [&a, &b] {
         let error = engine.ask(&name(), &asked).await.expect_err("another one");
-        assert_eq!(error.code(), "state_not_retained");
+        assert_eq!(error.code(), Code::StateNotRetained);
     }
     // A cursor of the new incarnation does not apply to the old one, which `b` still holds open.
     let first = a.ask(&name(), &page(all(), 10, None)).await;
@@ -303,7 +304,10 @@ async fn cursor_of_a_namespace_that_was_dropped_is_gone_also_under_the_same_name
     let c = engine_on(memory(), 3);
     library(&c).await;
     let error = c.ask(&name(), &page(all(), 10, Some(cursor.clone()))).await;
-    assert_eq!(error.expect_err("another one").code(), "state_not_retained");
+    assert_eq!(
+        error.expect_err("another one").code(),
+        Code::StateNotRetained
+    );
     let rows = b.ask(&name(), &page(all(), 10, Some(cursor))).await;
     assert_eq!(ids(rows.expect("a page")).len(), 10);
 }

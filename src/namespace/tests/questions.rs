@@ -5,6 +5,7 @@ use serde_json::json;
 use super::json::{schema, upsert_json};
 use super::replaced::{halved, reader};
 use super::*;
+use crate::error::Code;
 use crate::query::reply::{Group, SubqueryResult, Total};
 use crate::query::request::{
     Aggregate, Fold, GroupBy, LimitPer, OrderKey, Paging, QueryRequest, Recall, Subquery,
@@ -58,7 +59,7 @@ async fn session_read_asks_the_store_only_until_it_knows_the_state_it_names() {
         ..all()
     };
     let refused = other.query(&name(), query).await.expect_err("the future");
-    assert_eq!(refused.code(), "min_seq_not_reached");
+    assert_eq!(refused.code(), Code::MinSeqNotReached);
 }
 
 #[tokio::test]

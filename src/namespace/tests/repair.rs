@@ -9,6 +9,7 @@ use super::index_build::{SETTLED_MS, engine_at};
 use super::json::{documents, schema};
 use super::tools::{copied, count_of, flush, orphans, view, write};
 use super::*;
+use crate::error::Code;
 use crate::format::segment::SUM_BLOCK_BYTES;
 use crate::query::request::{Aggregate, Fold, GroupBy, QueryRequest, ScoreExpr, Subquery};
 use crate::runtime::clock::sleep_ms;
@@ -232,7 +233,7 @@ async fn damage_of_any_section_of_an_index_changes_no_answer_and_is_mended_by_it
             match said {
                 Ok(said) => assert!(said == expected, "{case}"),
                 Err(error) => {
-                    assert_eq!(error.code(), "data_corrupt", "{case}");
+                    assert_eq!(error.code(), Code::DataCorrupt, "{case}");
                     assert!(error.message().contains(&key), "{case}: {error}");
                     assert!(may_fail, "{case}: {error}");
                 }
@@ -295,7 +296,7 @@ async fn index_that_is_gone_or_short_is_built_again_and_writes_go_on() {
         };
         let refused = engine.write(&name(), by_filter, None).await;
         let error = refused.expect_err("it cannot tell");
-        assert_eq!(error.code(), "data_corrupt", "{cut:?}: {error}");
+        assert_eq!(error.code(), Code::DataCorrupt, "{cut:?}: {error}");
         sleep_ms(SETTLED_MS).await;
         assert_eq!(whole_answers(&engine).await, expected, "{cut:?}");
         flush(&engine).await;
@@ -317,7 +318,7 @@ async fn flush_that_meets_a_damaged_footer_works_once_the_index_is_built_again()
     .await;
     let (engine, _) = engine_at(&bucket, 3);
     let error = engine.flush(&name()).await.expect_err("a damaged footer");
-    assert_eq!(error.code(), "data_corrupt", "{error}");
+    assert_eq!(error.code(), Code::DataCorrupt, "{error}");
     sleep_ms(SETTLED_MS).await;
     flush(&engine).await;
     engine.finish().await;
@@ -354,7 +355,7 @@ async fn index_whose_documents_are_damaged_too_costs_no_slot_and_no_endless_work
     let slots = count_of(&*bucket, "/wal/").await;
     for _ in 0..600 {
         let error = engine.query(&name(), all()).await.expect_err("damaged");
-        assert_eq!(error.code(), "data_corrupt");
+        assert_eq!(error.code(), Code::DataCorrupt);
         sleep_ms(1_000).await;
         clock.advance_ms(1_000);
     }

@@ -1,6 +1,7 @@
 //! Objects that vanish while a query reads them: replaced meanwhile, or lost.
 
 use super::*;
+use crate::error::Code;
 use crate::format::deletions::INLINE_BYTES_MAX;
 use crate::store::fault::{Pause, Point};
 
@@ -132,7 +133,7 @@ async fn query_whose_bitmap_is_replaced_a_third_time_is_unavailable() {
     let error = reply.expect_err("no end of it");
     assert_eq!(
         (error.kind(), error.code()),
-        (ErrorKind::Unavailable, "object_missing")
+        (ErrorKind::Unavailable, Code::ObjectMissing)
     );
     // The next query begins on the newest state.
     let reply = reader.engine.query(&name, count()).await.expect("a reply");
@@ -165,7 +166,7 @@ async fn bitmap_that_is_gone_and_referred_to_is_corrupted_for_queries_and_descri
     let described = reader.engine.describe(&name()).await.map(drop);
     let asked = reader.engine.query(&name(), count()).await.map(drop);
     for error in [described, asked].map(|answer| answer.expect_err("lost")) {
-        assert_eq!(error.code(), "data_corrupt");
+        assert_eq!(error.code(), Code::DataCorrupt);
         assert!(error.message().contains(&gone), "{error}");
     }
 }

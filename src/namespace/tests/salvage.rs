@@ -2,6 +2,7 @@
 
 use super::tools::{flush, write};
 use super::*;
+use crate::error::Code;
 use crate::format::path;
 use crate::lsm::Rotation;
 use crate::types::limits;
@@ -50,10 +51,10 @@ async fn namespace_with_a_damaged_slot_can_be_deleted() {
                 .query(&name(), all())
                 .await
                 .expect_err("it is damaged");
-            assert_eq!(error.code(), "data_corrupt", "{error}");
+            assert_eq!(error.code(), Code::DataCorrupt, "{error}");
             other.delete(&name()).await.expect("it goes all the same");
             let error = other.query(&name(), all()).await.expect_err("gone");
-            assert_eq!(error.code(), "namespace_not_found");
+            assert_eq!(error.code(), Code::NamespaceNotFound);
             write(&other, upsert([(9, 90)])).await;
             assert_eq!(rows(&other).await, [(9, 90)]);
         }
@@ -93,10 +94,10 @@ async fn namespace_with_a_damaged_name_can_be_deleted() {
     damage(&bucket, &path::name_record(&name(), 1), |length| length / 2).await;
     let other = engine_on(Arc::clone(&bucket), 2);
     let error = other.query(&name(), all()).await.expect_err("damaged");
-    assert_eq!(error.code(), "data_corrupt", "{error}");
+    assert_eq!(error.code(), Code::DataCorrupt, "{error}");
     other.delete(&name()).await.expect("it goes all the same");
     let error = other.query(&name(), all()).await.expect_err("gone");
-    assert_eq!(error.code(), "namespace_not_found");
+    assert_eq!(error.code(), Code::NamespaceNotFound);
     other.undelete(&name()).await.expect("it comes back whole");
     assert_eq!(rows(&other).await.len(), 5);
 }
@@ -141,7 +142,7 @@ async fn namespace_can_be_deleted_whichever_object_is_damaged_or_missing() {
                 match other.delete(&name()).await {
                     // Without its only record the name is unbound.
                     Err(error) if missing && *key == path::name_record(&name(), 1) => {
-                        assert_eq!(error.code(), "namespace_not_found");
+                        assert_eq!(error.code(), Code::NamespaceNotFound);
                     }
                     deleted => deleted.unwrap_or_else(|error| panic!("{key} {missing}: {error}")),
                 }

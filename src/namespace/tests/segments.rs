@@ -120,7 +120,7 @@ async fn query_of_an_object_that_the_newest_state_refers_to_and_is_gone_is_corru
         let error: Error = cold.query(&name(), all()).await.expect_err("rows are gone");
         assert_eq!(error.kind(), ErrorKind::Corrupted, "{error:?}");
         assert!(error.message().contains(path.as_str()), "{error:?}");
-        let named = error.details().iter().any(|(name, _)| *name == "segment");
+        let named = error.segment().is_some();
         assert!(named, "{error:?}");
         // Two each for the probe and the refresh; the footer, and the documents if it exists. The query is not retried on a
         // state that still references the object.

@@ -1,6 +1,7 @@
 //! `read_only` and pinning: durable through the log, and effective on every node immediately.
 
 use super::*;
+use crate::error::Code;
 use crate::types::WalSeq;
 use crate::types::settings::{Pinning, Settings, SettingsChange};
 
@@ -29,7 +30,7 @@ async fn refuse_all(engine: &Engine, context: &str) {
             ErrorKind::InvalidRequest,
             "{context}: {error}"
         );
-        assert_eq!(error.code(), "namespace_read_only", "{context}: {error}");
+        assert_eq!(error.code(), Code::NamespaceReadOnly, "{context}: {error}");
     }
     assert_eq!(rows(engine).await, before, "{context}");
 }
@@ -149,7 +150,7 @@ async fn writes_that_race_a_change_to_read_only_end_before_it() {
                     assert!(outcome.seq < since, "{} after {since}", outcome.seq);
                     n_written += 1;
                 }
-                Err(error) => assert_eq!(error.code(), "namespace_read_only", "{error}"),
+                Err(error) => assert_eq!(error.code(), Code::NamespaceReadOnly, "{error}"),
             }
         }
         for engine in &engines {
@@ -174,7 +175,10 @@ async fn repeated_request_and_drop_are_answered_while_read_only() {
     assert_eq!(again.expect("a repetition").seq, first.seq);
     engine.delete(&name()).await.expect("a drop");
     let error = engine.configure(&name(), read_only(false)).await;
-    assert_eq!(error.expect_err("it is gone").code(), "namespace_not_found");
+    assert_eq!(
+        error.expect_err("it is gone").code(),
+        Code::NamespaceNotFound
+    );
     // The next incarnation is writable.
     engine
         .write(&name(), upsert([(0, 0)]), None)

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use super::*;
+use crate::error::Code;
 use crate::format::wal::HEADER_BYTES;
 use crate::namespace::NamespaceName;
 
@@ -53,10 +54,10 @@ async fn behind(bucket: &Arc<dyn Bucket>) -> (Engine, String) {
 }
 
 fn assert_names(error: &crate::error::Error, slot: &str) {
-    assert_eq!(error.code(), "data_corrupt", "{error:?}");
+    assert_eq!(error.code(), Code::DataCorrupt, "{error:?}");
     assert!(error.message().contains(slot), "{error}");
     for wanted in ["object", "expected", "found"] {
-        let there = error.details().iter().any(|(name, _)| *name == wanted);
+        let there = error.facts().iter().any(|fact| fact.entry().0 == wanted);
         assert!(there, "no `{wanted}` in {error:?}");
     }
 }

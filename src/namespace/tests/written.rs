@@ -94,7 +94,7 @@ async fn log_whose_past_was_changed_is_refused_and_names_where_that_shows() {
         .await
         .expect_err("the chain is broken");
     assert_eq!(error.kind(), ErrorKind::Corrupted);
-    assert_eq!(error.detail("object"), Some(keys[2].as_str()), "{error}");
+    assert_eq!(error.object(), Some(keys[2].as_str()), "{error}");
     bucket.put(&keys[1], good).await.expect("a put");
     let cold = engine_on(Arc::clone(&bucket), 3);
     assert_eq!(

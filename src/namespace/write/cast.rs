@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::Request;
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Code, Error, ErrorKind, Result};
 use crate::namespace::bind;
 use crate::namespace::handle::Namespace;
 use crate::types::document::{PatchByFilter, WriteBatch, WriteOutcome};
@@ -44,7 +44,7 @@ impl Namespace {
         };
         let written = self.submit(request).await;
         written.map_err(|error| match error.code() {
-            "by_filter_too_much" => self.too_many(&name),
+            Code::ByFilterTooMuch => self.too_many(&name),
             _ => error,
         })
     }
@@ -62,6 +62,6 @@ impl Namespace {
              namespace that declares it a vector",
             limits.patch_by_filter_rows, limits.stored_bytes
         );
-        Error::new(ErrorKind::InvalidRequest, "by_filter_too_much", message)
+        Error::new(ErrorKind::InvalidRequest, Code::ByFilterTooMuch, message)
     }
 }

@@ -57,7 +57,7 @@ impl Namespace {
         match committed {
             Ok(outcomes) => outcomes,
             Err(error) => {
-                Span::current().fail(error.code());
+                Span::current().fail(error.code().name());
                 requests.iter().map(|_| Err(error.duplicate())).collect()
             }
         }

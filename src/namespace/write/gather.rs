@@ -6,7 +6,7 @@ use std::sync::Arc;
 use arrow::array::RecordBatch;
 
 use super::Request;
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Code, Error, ErrorKind, Result};
 use crate::filter::Columns;
 use crate::lsm::{Segment, TailLookup, indexing};
 use crate::namespace::WriteLimits;
@@ -339,7 +339,7 @@ impl ExceededLimit {
         };
         Error::new(
             ErrorKind::InvalidRequest,
-            "by_filter_too_much",
+            Code::ByFilterTooMuch,
             format!(
                 "`{name}` matches too much: expected at most {limit}; set `{name}_allow_partial` to apply it up to the limit"
             ),

@@ -8,7 +8,7 @@ use super::Request;
 use super::authors::Authors;
 use super::gather::{DocumentLookup, GroupInputs};
 use super::stage::{Changes, NewestVersion, Stage};
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Code, Error, ErrorKind, Result};
 use crate::format::{Effects, wal::Body};
 use crate::lsm::entry::{Id16, KeyedRequest, WriteEntry};
 use crate::lsm::{Entry, State, Tail, TailLookup};
@@ -289,7 +289,7 @@ impl<'a> Draft<'a> {
 fn read_only() -> Error {
     Error::new(
         ErrorKind::InvalidRequest,
-        "namespace_read_only",
+        Code::NamespaceReadOnly,
         "the namespace is read-only: to allow writes, update its metadata with `\"read_only\": false`",
     )
 }
@@ -300,7 +300,7 @@ fn check_body(keyed: &KeyedRequest, body: Id16) -> Result<()> {
     }
     Err(Error::new(
         ErrorKind::Malformed,
-        "idempotency_key_reused",
+        Code::IdempotencyKeyReused,
         "this `Idempotency-Key` was used before with another body",
     ))
 }

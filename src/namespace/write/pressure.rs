@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::lsm::pick;
 use crate::namespace::handle::Namespace;
 use crate::runtime::clock::sleep_ms;
@@ -74,13 +74,13 @@ impl Namespace {
             }
             Pressure::Refuse => Err(Error::new(
                 ErrorKind::QuotaExceeded,
-                "tail_full",
+                Code::TailFull,
                 format!(
                     "namespace `{}` holds {tail_bytes} bytes of unindexed rows, expected less than {}",
                     self.name, options.tail_max_bytes
                 ),
             )
-            .with_detail("tail_bytes", tail_bytes)
+            .with_fact(Fact::TailBytes(tail_bytes))
             .with_retry_after_ms(5_000)),
         }
     }

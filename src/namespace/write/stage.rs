@@ -4,7 +4,7 @@ use arrow::array::RecordBatch;
 
 use super::gather::{DocumentLookup, FilterMatches};
 use super::group::Draft;
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::namespace::bind::{BoundCondition, BoundPatches, BoundWrite};
 use crate::rows;
 use crate::types::document::{Document, WriteBatch, WriteOutcome};
@@ -129,16 +129,16 @@ impl<'a> Stage<'a> {
         match self.position {
             0 => Error::new(
                 ErrorKind::TooLarge,
-                "too_large",
+                Code::TooLarge,
                 format!(
                     "patches and conditions of one write may read at most {most} bytes of stored documents: send fewer"
                 ),
             )
-            .with_detail("most_bytes", most),
+            .with_fact(Fact::MostBytes(most)),
             _ => Error::unavailable(format!(
                 "concurrent writes exhausted the memory budget for stored documents: {most} bytes"
             ))
-            .with_detail("most_bytes", most)
+            .with_fact(Fact::MostBytes(most))
             .with_retry_after_ms(100),
         }
     }

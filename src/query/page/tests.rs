@@ -2,7 +2,7 @@ use std::sync::Arc;
 
 use proptest::prelude::*;
 
-use crate::error::Result;
+use crate::error::{Code, Result};
 use crate::filter::{self, RowMask};
 use crate::query::order::OrderTop;
 use crate::query::order::tests::{batch_of, cells, key, schema, text};
@@ -139,7 +139,7 @@ offset: 0,
         let rows = [("a".to_owned(), vec![Value::Null; 7])];
         match bind(&asked(&keys, 1, Paging::After(place.into())), &schema()) {
             Ok(query) => drop(first(&query, &rows)),
-            Err(error) => prop_assert_eq!(error.code(), "cursor_invalid"),
+            Err(error) => prop_assert_eq!(error.code(), Code::CursorInvalid),
         }
     }
 }

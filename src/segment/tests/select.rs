@@ -144,7 +144,7 @@ async fn flipped_byte_anywhere_in_an_index_is_an_error_or_changes_no_selection()
                         ErrorKind::Corrupted,
                         "{at} {filter:?}: {error}"
                     );
-                    let named = error.details().iter().any(|(_, value)| *value == path);
+                    let named = error.object() == Some(path.as_str());
                     assert!(named || error.message().contains(&path), "{error}");
                     told += 1;
                 }

@@ -6,7 +6,7 @@ use std::ops::Range;
 use bytes::{Bytes, BytesMut};
 
 use super::CachedFile;
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Code, Error, ErrorKind, Result};
 use crate::types::limits::{CACHE_READ_BYTES_MAX, FILE_BLOCK_BYTES};
 
 /// Returns the set of blocks that the ranges overlap.
@@ -53,7 +53,7 @@ fn check_size(file: &CachedFile, n_bytes: u64) -> Result<()> {
     }
     Err(Error::new(
         ErrorKind::TooLarge,
-        "too_large",
+        Code::TooLarge,
         format!(
             "read of `{}` is too large: expected at most {CACHE_READ_BYTES_MAX} bytes at once",
             file.path

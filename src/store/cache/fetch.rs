@@ -6,7 +6,7 @@ use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{CachedFile, Inner};
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::runtime::{FailPoint, FairPermit, failpoint};
 
 /// Fetches ascending blocks in one request. Each is verified and copied into its own allocation.
@@ -186,13 +186,13 @@ pub(super) fn blocks_in(
 fn missing(file: &CachedFile) -> Error {
     Error::new(
         ErrorKind::Unavailable,
-        "object_missing",
+        Code::ObjectMissing,
         format!(
             "object `{}` is missing: it may have been replaced",
             file.path
         ),
     )
-    .with_detail("object", &file.path)
+    .with_fact(Fact::Object(file.path.to_string()))
     .with_retry_after_ms(1_000)
 }
 
@@ -215,8 +215,8 @@ fn corrupted(file: &CachedFile, block: &BadBlock) -> Error {
         "object `{}` is damaged at offset {}: expected {expected}, found {found}",
         file.path, range.start
     ))
-    .with_detail("object", &file.path)
-    .with_detail("offset", range.start)
-    .with_detail("expected", expected)
-    .with_detail("found", found)
+    .with_fact(Fact::Object(file.path.to_string()))
+    .with_fact(Fact::Offset(range.start))
+    .with_fact(Fact::Expected(expected.to_string()))
+    .with_fact(Fact::Found(found.to_string()))
 }

@@ -9,7 +9,7 @@ use futures::poll;
 use proptest::prelude::*;
 
 use super::{Admission, BlockCache, CacheLimits, CachedFile, Disk, Purpose, ScanShare};
-use crate::error::ErrorKind;
+use crate::error::{Code, ErrorKind};
 use crate::store::Bucket;
 use crate::store::count::{CountingLayer, RequestCounter};
 use crate::store::fault::{FaultLayer, FaultRates, Point, ReadFault};
@@ -220,7 +220,7 @@ async fn error_of_a_request_reaches_all_who_wait_and_nobody_later() {
     pause.release();
     for read in readers.await {
         let error = read.expect_err("the answer was lost");
-        assert_eq!(error.code(), "store_unavailable");
+        assert_eq!(error.code(), Code::StoreUnavailable);
         assert_eq!(error.retry_after_ms(), Some(1_000));
     }
     assert_eq!(setup.gets(), 1);
@@ -245,7 +245,7 @@ async fn missing_object_is_told_as_such_under_its_own_name_only() {
     let error = read.await.expect_err("it is gone");
     assert_eq!(
         (error.kind(), error.code()),
-        (ErrorKind::Unavailable, "object_missing")
+        (ErrorKind::Unavailable, Code::ObjectMissing)
     );
     assert!(error.message().contains("seg/gone.idx"), "{error}");
 }
@@ -293,7 +293,7 @@ async fn block_that_is_wrong_twice_is_corrupt_and_not_kept() {
             .as_str()
         )
     );
-    let named: Vec<_> = error.details().iter().map(|(name, _)| *name).collect();
+    let named: Vec<_> = error.facts().iter().map(|fact| fact.entry().0).collect();
     assert_eq!(named, ["object", "offset", "expected", "found"]);
     assert_eq!(setup.gets(), 2);
     assert_eq!(setup.counting.snapshot().read_bytes, 5 * BLOCK);
@@ -497,7 +497,7 @@ async fn request_without_a_turn_in_time_is_unavailable() {
 }
 
 /// Reads `ranges` in pairs from a failing store; returns the results and the request count.
-async fn shaky_reads(seed: u64, ranges: &[(u64, u64)]) -> (Vec<Result<Bytes, &'static str>>, u64) {
+async fn shaky_reads(seed: u64, ranges: &[(u64, u64)]) -> (Vec<Result<Bytes, Code>>, u64) {
     let rates = FaultRates {
         refuse: 100,
         lose: 100,
@@ -537,7 +537,7 @@ proptest! {
             .expect("a runtime");
         let first = runtime.block_on(shaky_reads(seed, &ranges));
         for read in &first.0 {
-            let known = ["store_unavailable", "data_corrupt"];
+            let known = [Code::StoreUnavailable, Code::DataCorrupt];
             prop_assert!(read.as_ref().err().is_none_or(|code| known.contains(code)));
         }
         prop_assert_eq!(&first, &runtime.block_on(shaky_reads(seed, &ranges)));

@@ -10,7 +10,7 @@ mod library;
 
 use std::collections::BTreeMap;
 
-use elacsym::error::{Error, ErrorKind};
+use elacsym::error::{Code, Error, ErrorKind};
 use library::{Library, QueryOutputs};
 
 use crate::objects::kind_of;
@@ -105,7 +105,7 @@ fn damage(library: &Library, random: &mut Random) -> Damage {
 /// Whether an error reports corruption and names its location.
 fn names_it(error: &Error, damage: &Damage) -> bool {
     error.kind() == ErrorKind::Corrupted
-        && error.code() == "data_corrupt"
+        && error.code() == Code::DataCorrupt
         && damage
             .objects
             .keys()

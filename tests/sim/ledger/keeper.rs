@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use elacsym::error::Code;
 use elacsym::namespace::{Engine, IdempotencyKey};
 use elacsym::query::request::Consistency;
 use elacsym::runtime::clock::sleep_ms;
@@ -168,11 +169,11 @@ impl Keeper {
             }
             Err(CallError::Said(code)) => {
                 client.world.count(match code {
-                    "namespace_read_only" => "refused as read-only",
+                    Code::NamespaceReadOnly => "refused as read-only",
                     _ => "refused as too much",
                 });
                 let refused = match code {
-                    "namespace_read_only" => RefusalReason::ReadOnly,
+                    Code::NamespaceReadOnly => RefusalReason::ReadOnly,
                     _ => RefusalReason::TooMuch,
                 };
                 self.ledger.add_refusal(refusal(refused));

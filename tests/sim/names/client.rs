@@ -1,5 +1,6 @@
 //! Clients that write to one name, and delete and restore its namespace.
 
+use elacsym::error::Code;
 use elacsym::namespace::Engine;
 use elacsym::query::request::Consistency;
 use elacsym::runtime::clock::sleep_ms;
@@ -141,8 +142,8 @@ async fn ask_and_record<T>(
     let heard = match (answer, request) {
         (Ok(answer), _) => done(answer),
         (Err(CallError::NotFound), _) => Observation::NotFound,
-        (Err(CallError::Said("namespace_exists")), _) => Observation::Exists,
-        (Err(CallError::Said("namespace_reaped")), _) => Observation::Gone,
+        (Err(CallError::Said(Code::NamespaceExists)), _) => Observation::Exists,
+        (Err(CallError::Said(Code::NamespaceReaped)), _) => Observation::Gone,
         // A refusal promises that nothing has changed.
         (Err(_), Request::Read) | (Err(CallError::Refused), _) => {
             client.note(format_args!("heard nothing"));

@@ -1,6 +1,6 @@
 use super::parse::check;
 use super::{meter, query};
-use crate::error::Result;
+use crate::error::{Code, Result};
 use crate::http::dto::query::QueryBody;
 use crate::query::cursor::Cursor;
 use crate::query::request::{AsOf, Paging};
@@ -40,7 +40,7 @@ fn cursor_and_state_of_the_past_become_typed() {
         assert_eq!(body.asked.as_of, Some(cursor.as_of()));
         let other = next.replace("year", "yeah");
         let error = parse(&other).expect_err("another question");
-        assert_eq!(error.code(), "cursor_invalid");
+        assert_eq!(error.code(), Code::CursorInvalid);
     }
     for off in ["", r#","cursor":false"#, r#","cursor":null,"as_of":null"#] {
         let body = parse(&format!(r#"{{"rank_by":["id","asc"],"limit":3{off}}}"#));

@@ -1,6 +1,7 @@
 //! Garbage collection deletes exactly the unreferenced objects.
 
 use super::*;
+use crate::error::Code;
 use crate::format::path;
 use crate::lsm::entry::ClaimKind;
 use crate::lsm::entry::Id16;
@@ -112,7 +113,7 @@ async fn files_of_states_of_the_past_stay_for_as_long_as_these_can_be_had() {
     only_needed(&bucket, &writer).await;
     assert_eq!(answers(&writer).await, expected);
     let error = asked(3).await.expect_err("it is over");
-    assert_eq!(error.code(), "state_not_retained");
+    assert_eq!(error.code(), Code::StateNotRetained);
 }
 
 #[tokio::test]

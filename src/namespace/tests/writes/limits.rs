@@ -1,6 +1,7 @@
 //! Per-write limits on rows and bytes, and their errors.
 
 use super::*;
+use crate::error::Code;
 
 /// Limits that ten documents reach.
 fn few(rows: usize) -> WriteLimits {
@@ -56,7 +57,7 @@ async fn must_refuse(engine: &Engine, batch: WriteBatch, parts: [&str; 2]) {
     let before = shown(engine).await;
     let error = refused(engine, batch).await;
     assert_eq!(error.kind(), ErrorKind::InvalidRequest, "{error}");
-    assert_eq!(error.code(), "by_filter_too_much", "{error}");
+    assert_eq!(error.code(), Code::ByFilterTooMuch, "{error}");
     for part in parts {
         assert!(error.message().contains(part), "`{part}` in {error}");
     }

@@ -1,6 +1,7 @@
 //! Documents that predate an attribute, and missing namespaces.
 
 use super::*;
+use crate::error::Code;
 use crate::types::document::SchemaSpec;
 use crate::types::filter::ListOp;
 
@@ -163,7 +164,7 @@ async fn operation_that_makes_no_namespace_finds_none() {
     ] {
         let shape = format!("{batch:?}");
         let error = refused(&engine, batch).await;
-        assert_eq!(error.code(), "namespace_not_found", "{error}: {shape}");
+        assert_eq!(error.code(), Code::NamespaceNotFound, "{error}: {shape}");
     }
     let page = engine.list("", None, 10).await.expect("a page");
     assert!(page.names.is_empty(), "{page:?}");

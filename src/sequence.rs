@@ -103,6 +103,22 @@ impl<'de> Deserialize<'de> for SlotHash {
     }
 }
 
+/// A segment's id: the claim that authorised its upload and an index within that claim. Never reused.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SegmentId {
+    /// The claim.
+    pub claim: WalSeq,
+    /// Index within the claim, from 0.
+    pub n: u32,
+}
+
+impl fmt::Display for SegmentId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.claim, self.n)
+    }
+}
+
 /// 128-bit numbers as 32 hexadecimal digits: JSON numbers cannot hold them.
 pub(crate) mod hex16 {
     use serde::{Deserialize, Deserializer, Serializer, de::Error};

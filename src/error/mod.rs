@@ -4,7 +4,15 @@
 //! tells a human what happened (lower case, no full stop, names the thing, gives expected and found),
 //! the *source* tells a developer why. `Display` never repeats the source.
 
+mod code;
+mod fact;
+
 use std::fmt;
+
+pub use code::Code;
+pub use fact::Fact;
+
+use crate::sequence::SegmentId;
 
 /// Error class that tells the caller what to do next. The set is closed: a fifteenth kind needs a decision record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -39,31 +47,28 @@ pub enum ErrorKind {
     Internal,
 }
 
-/// An error with its kind, stable code, message, details and cause.
+/// An error with its kind, stable code, message, facts and cause.
 #[derive(Debug)]
 pub struct Error {
     kind: ErrorKind,
-    code: &'static str,
+    code: Code,
     message: String,
-    details: Vec<(&'static str, String)>,
+    facts: Vec<Fact>,
     retry_after_ms: Option<u64>,
     source: Option<Box<dyn std::error::Error + Send + Sync>>,
 }
-
-/// Error code for operations that this version does not implement (HTTP 501).
-pub const NOT_SUPPORTED: &str = "not_supported";
 
 /// The crate-wide result type.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 impl Error {
     /// Creates an error; `code` is a stable snake_case name, `message` follows the rules in the module docs.
-    pub fn new(kind: ErrorKind, code: &'static str, message: impl Into<String>) -> Self {
+    pub fn new(kind: ErrorKind, code: Code, message: impl Into<String>) -> Self {
         Self {
             kind,
             code,
             message: message.into(),
-            details: Vec::new(),
+            facts: Vec::new(),
             retry_after_ms: None,
             source: None,
         }
@@ -71,44 +76,45 @@ impl Error {
 
     /// 422, code `malformed`.
     pub fn malformed(message: impl Into<String>) -> Self {
-        Self::new(ErrorKind::Malformed, "malformed", message)
+        Self::new(ErrorKind::Malformed, Code::Malformed, message)
     }
 
     /// 400, code `invalid_request`.
     pub fn invalid(message: impl Into<String>) -> Self {
-        Self::new(ErrorKind::InvalidRequest, "invalid_request", message)
+        Self::new(ErrorKind::InvalidRequest, Code::InvalidRequest, message)
     }
 
     /// Code `not_supported`: this version does not implement the operation.
     pub fn not_supported(feature: &str) -> Self {
         let message = format!("`{feature}` is not supported by this version");
-        Self::new(ErrorKind::InvalidRequest, NOT_SUPPORTED, message).with_detail("feature", feature)
+        Self::new(ErrorKind::InvalidRequest, Code::NotSupported, message)
+            .with_fact(Fact::Feature(feature.into()))
     }
 
     /// 503, code `unavailable`: nothing changed.
     pub fn unavailable(message: impl Into<String>) -> Self {
-        Self::new(ErrorKind::Unavailable, "unavailable", message)
+        Self::new(ErrorKind::Unavailable, Code::Unavailable, message)
     }
 
     /// 503, code `outcome_unknown`.
     pub fn outcome_unknown(message: impl Into<String>) -> Self {
-        Self::new(ErrorKind::OutcomeUnknown, "outcome_unknown", message)
+        Self::new(ErrorKind::OutcomeUnknown, Code::OutcomeUnknown, message)
     }
 
     /// 500, code `data_corrupt`.
     pub fn corrupted(message: impl Into<String>) -> Self {
-        Self::new(ErrorKind::Corrupted, "data_corrupt", message)
+        Self::new(ErrorKind::Corrupted, Code::DataCorrupt, message)
     }
 
     /// 500, code `internal`.
     pub fn internal(message: impl Into<String>) -> Self {
-        Self::new(ErrorKind::Internal, "internal", message)
+        Self::new(ErrorKind::Internal, Code::Internal, message)
     }
 
-    /// Adds one named detail.
+    /// Adds a fact.
     #[must_use]
-    pub fn with_detail(mut self, key: &'static str, value: impl fmt::Display) -> Self {
-        self.details.push((key, value.to_string()));
+    pub fn with_fact(mut self, fact: Fact) -> Self {
+        self.facts.push(fact);
         self
     }
 
@@ -143,7 +149,7 @@ impl Error {
             kind: self.kind,
             code: self.code,
             message: self.message.clone(),
-            details: self.details.clone(),
+            facts: self.facts.clone(),
             retry_after_ms: self.retry_after_ms,
             source: self.source.as_ref().map(|source| source.to_string().into()),
         }
@@ -155,7 +161,7 @@ impl Error {
     }
 
     /// The stable machine-readable name.
-    pub fn code(&self) -> &'static str {
+    pub fn code(&self) -> Code {
         self.code
     }
 
@@ -164,16 +170,65 @@ impl Error {
         &self.message
     }
 
-    /// Structured details, as key-value pairs.
-    pub fn details(&self) -> &[(&'static str, String)] {
-        &self.details
+    /// The facts, in the order they were added.
+    pub fn facts(&self) -> &[Fact] {
+        &self.facts
     }
 
-    /// Looks up a detail by key.
-    pub fn detail(&self, name: &str) -> Option<&str> {
-        let mut details = self.details().iter();
-        let (_, fact) = details.find(|(key, _)| *key == name)?;
-        Some(fact)
+    /// The first [`Fact::Object`].
+    pub fn object(&self) -> Option<&str> {
+        self.facts.iter().find_map(|fact| match fact {
+            Fact::Object(object) => Some(object.as_str()),
+            _ => None,
+        })
+    }
+
+    /// The first [`Fact::Slot`].
+    pub fn slot(&self) -> Option<&str> {
+        self.facts.iter().find_map(|fact| match fact {
+            Fact::Slot(slot) => Some(slot.as_str()),
+            _ => None,
+        })
+    }
+
+    /// The first [`Fact::Segment`].
+    pub fn segment(&self) -> Option<SegmentId> {
+        self.facts.iter().find_map(|fact| match fact {
+            Fact::Segment(segment) => Some(*segment),
+            _ => None,
+        })
+    }
+
+    /// The first [`Fact::Offset`].
+    pub fn offset(&self) -> Option<u64> {
+        self.facts.iter().find_map(|fact| match fact {
+            Fact::Offset(offset) => Some(*offset),
+            _ => None,
+        })
+    }
+
+    /// The first [`Fact::Expected`].
+    pub fn expected(&self) -> Option<&str> {
+        self.facts.iter().find_map(|fact| match fact {
+            Fact::Expected(expected) => Some(expected.as_str()),
+            _ => None,
+        })
+    }
+
+    /// The first [`Fact::Found`].
+    pub fn found(&self) -> Option<&str> {
+        self.facts.iter().find_map(|fact| match fact {
+            Fact::Found(found) => Some(found.as_str()),
+            _ => None,
+        })
+    }
+
+    /// The first [`Fact::Row`].
+    pub fn row(&self) -> Option<usize> {
+        self.facts.iter().find_map(|fact| match fact {
+            Fact::Row(row) => Some(*row),
+            _ => None,
+        })
     }
 
     /// The suggested retry delay.

@@ -1,0 +1,158 @@
+//! Error codes: the stable names that programs match on. `docs/errors.md` lists each.
+
+use std::fmt;
+
+/// The cause of an error; `type` in the HTTP API.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum Code {
+    /// `as_of` lies beyond the end of the log.
+    AsOfNotReached,
+    /// The body is not valid gzip.
+    BadGzip,
+    /// The client stopped sending the body.
+    BodyStalled,
+    /// The body exceeds the size limit.
+    BodyTooLarge,
+    /// A write by filter matches more than one commit can hold.
+    ByFilterTooMuch,
+    /// The cursor is corrupt or belongs to another query.
+    CursorInvalid,
+    /// A stored object is corrupt or lost.
+    DataCorrupt,
+    /// Another server flushed first, or aborted this flush's claim.
+    FlushSuperseded,
+    /// The idempotency key was used with another body.
+    IdempotencyKeyReused,
+    /// The query needs an index that is still being built.
+    IndexBuilding,
+    /// A bug in Elacsym.
+    Internal,
+    /// A setting is unknown or out of range.
+    InvalidConfig,
+    /// The namespace name is not allowed.
+    InvalidNamespaceName,
+    /// The request does not fit the namespace.
+    InvalidRequest,
+    /// The store's URL or options are invalid.
+    InvalidStoreUrl,
+    /// The request has the wrong shape.
+    Malformed,
+    /// The route has other methods.
+    MethodNotAllowed,
+    /// `min_seq` lies beyond the end of the log.
+    MinSeqNotReached,
+    /// Another namespace has this name in a different letter case.
+    NamespaceCaseConflict,
+    /// The namespace already exists.
+    NamespaceExists,
+    /// The namespace does not exist.
+    NamespaceNotFound,
+    /// The namespace is read-only.
+    NamespaceReadOnly,
+    /// The namespace's undelete period is over.
+    NamespaceReaped,
+    /// No credentials were found for the store.
+    NoCredentials,
+    /// The route does not exist.
+    NoSuchRoute,
+    /// The body is not JSON.
+    NotJson,
+    /// The operation is not implemented.
+    NotSupported,
+    /// An object of the view is gone.
+    ObjectMissing,
+    /// The object or directory does not exist.
+    ObjectNotFound,
+    /// The operation is unknown to this server.
+    OperationNotFound,
+    /// The write may or may not have been committed.
+    OutcomeUnknown,
+    /// A server returned an error to the command line.
+    ServerRefused,
+    /// The historical state is no longer retained.
+    StateNotRetained,
+    /// A store request failed.
+    StoreUnavailable,
+    /// The store fails a conformance check.
+    StoreUnfit,
+    /// The tail is full until a flush ends.
+    TailFull,
+    /// The request exceeds a memory or size limit.
+    TooLarge,
+    /// The limit of concurrent queries is reached.
+    TooManyQueries,
+    /// The API key is missing or invalid.
+    Unauthenticated,
+    /// A transient failure that changed nothing.
+    Unavailable,
+    /// The request has an unknown field.
+    UnknownField,
+    /// An object has a newer format than this version reads.
+    UnknownFormat,
+    /// The request uses an option that is not implemented.
+    Unsupported,
+    /// The content encoding is not supported.
+    UnsupportedEncoding,
+    /// The file format is not supported.
+    UnsupportedFormat,
+}
+
+impl Code {
+    /// The name in responses, metrics and spans.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::AsOfNotReached => "as_of_not_reached",
+            Self::BadGzip => "bad_gzip",
+            Self::BodyStalled => "body_stalled",
+            Self::BodyTooLarge => "body_too_large",
+            Self::ByFilterTooMuch => "by_filter_too_much",
+            Self::CursorInvalid => "cursor_invalid",
+            Self::DataCorrupt => "data_corrupt",
+            Self::FlushSuperseded => "flush_superseded",
+            Self::IdempotencyKeyReused => "idempotency_key_reused",
+            Self::IndexBuilding => "index_building",
+            Self::Internal => "internal",
+            Self::InvalidConfig => "invalid_config",
+            Self::InvalidNamespaceName => "invalid_namespace_name",
+            Self::InvalidRequest => "invalid_request",
+            Self::InvalidStoreUrl => "invalid_store_url",
+            Self::Malformed => "malformed",
+            Self::MethodNotAllowed => "method_not_allowed",
+            Self::MinSeqNotReached => "min_seq_not_reached",
+            Self::NamespaceCaseConflict => "namespace_case_conflict",
+            Self::NamespaceExists => "namespace_exists",
+            Self::NamespaceNotFound => "namespace_not_found",
+            Self::NamespaceReadOnly => "namespace_read_only",
+            Self::NamespaceReaped => "namespace_reaped",
+            Self::NoCredentials => "no_credentials",
+            Self::NoSuchRoute => "no_such_route",
+            Self::NotJson => "not_json",
+            Self::NotSupported => "not_supported",
+            Self::ObjectMissing => "object_missing",
+            Self::ObjectNotFound => "object_not_found",
+            Self::OperationNotFound => "operation_not_found",
+            Self::OutcomeUnknown => "outcome_unknown",
+            Self::ServerRefused => "server_refused",
+            Self::StateNotRetained => "state_not_retained",
+            Self::StoreUnavailable => "store_unavailable",
+            Self::StoreUnfit => "store_unfit",
+            Self::TailFull => "tail_full",
+            Self::TooLarge => "too_large",
+            Self::TooManyQueries => "too_many_queries",
+            Self::Unauthenticated => "unauthenticated",
+            Self::Unavailable => "unavailable",
+            Self::UnknownField => "unknown_field",
+            Self::UnknownFormat => "unknown_format",
+            Self::Unsupported => "unsupported",
+            Self::UnsupportedEncoding => "unsupported_encoding",
+            Self::UnsupportedFormat => "unsupported_format",
+        }
+    }
+}
+
+impl fmt::Display for Code {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}

@@ -1,0 +1,82 @@
+//! Facts: the typed details of an error. Restarts, repairs and retries are decided by them.
+
+use std::fmt::Display;
+
+use crate::sequence::{SegmentId, WalSeq};
+
+/// A detail of an error; an entry of `details` in the HTTP API.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Fact {
+    /// The key of the object at fault.
+    Object(String),
+    /// The key of the slot that does not match a manifest.
+    Slot(String),
+    /// The segment that cannot be read.
+    Segment(SegmentId),
+    /// The byte offset in the object.
+    Offset(u64),
+    /// The expected content.
+    Expected(String),
+    /// The actual content.
+    Found(String),
+    /// The name of the namespace.
+    Namespace(String),
+    /// The JSON path in the request.
+    Path(String),
+    /// The index of the row in the batch.
+    Row(usize),
+    /// The line in the file.
+    Line(u64),
+    /// The feature that is not implemented.
+    Feature(String),
+    /// A problem with a setting.
+    Problem(String),
+    /// The size limit of a request, in bytes.
+    Limit(u64),
+    /// The size limit of a write by filter.
+    MostBytes(u64),
+    /// The size of the tail.
+    TailBytes(u64),
+    /// The position that was requested, or that a bulk load reached.
+    Seq(WalSeq),
+    /// The position of the newest commit.
+    NewestSeq(WalSeq),
+    /// The rows in segments.
+    Rows(u64),
+    /// The rows whose index is built.
+    RowsIndexed(u64),
+    /// The rows that a bulk load committed before it failed.
+    RowsUpserted(u64),
+    /// The commits of a bulk load before it failed.
+    Commits(u64),
+}
+
+impl Fact {
+    /// The name and the value in responses.
+    pub fn entry(&self) -> (&'static str, &dyn Display) {
+        match self {
+            Self::Object(value) => ("object", value),
+            Self::Slot(value) => ("slot", value),
+            Self::Segment(value) => ("segment", value),
+            Self::Offset(value) => ("offset", value),
+            Self::Expected(value) => ("expected", value),
+            Self::Found(value) => ("found", value),
+            Self::Namespace(value) => ("namespace", value),
+            Self::Path(value) => ("path", value),
+            Self::Row(value) => ("row", value),
+            Self::Line(value) => ("line", value),
+            Self::Feature(value) => ("feature", value),
+            Self::Problem(value) => ("problem", value),
+            Self::Limit(value) => ("limit", value),
+            Self::MostBytes(value) => ("most_bytes", value),
+            Self::TailBytes(value) => ("tail_bytes", value),
+            Self::Seq(value) => ("seq", value),
+            Self::NewestSeq(value) => ("newest_seq", value),
+            Self::Rows(value) => ("rows", value),
+            Self::RowsIndexed(value) => ("rows_indexed", value),
+            Self::RowsUpserted(value) => ("rows_upserted", value),
+            Self::Commits(value) => ("commits", value),
+        }
+    }
+}
