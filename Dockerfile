@@ -8,7 +8,7 @@ FROM rust:1.95-slim-trixie AS build
 WORKDIR /src
 COPY . .
 # Linked statically, so that the image needs no C library.
-RUN cargo rustc --release --locked --bin elacsym -- -C target-feature=+crt-static \
+RUN cargo rustc --release --locked -p elacsym --bin elacsym -- -C target-feature=+crt-static \
     && mkdir -p /out/data /out/cache \
     && cp target/release/elacsym /out/elacsym
 

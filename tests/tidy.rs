@@ -186,12 +186,12 @@ const IMPURE_IN_TESTS: &[&str] = &["std::env", "std::fs"];
 /// Files of pure folders that may name one impure thing, and why.
 const IMPURE_ALLOWED: &[(&str, &str, &str)] = &[
     (
-        "src/config/load.rs",
+        "src/engine/config/load.rs",
         "std::env",
         "reads the environment; only `cli` calls it",
     ),
     (
-        "src/config/load.rs",
+        "src/engine/config/load.rs",
         "std::fs",
         "reads the configuration file; only `cli` calls it",
     ),
@@ -225,11 +225,13 @@ const LONG_FILES: &[(&str, &str)] = &[(
 )];
 
 /// Where `unsafe` may stand.
-const UNSAFE_FOLDERS: &[&str] = &["src/vector/kernel/"];
+const UNSAFE_FOLDERS: &[&str] = &["src/core/vector/kernel/"];
 
 /// Single files that may hold `unsafe`, and why.
-const UNSAFE_FILES: &[(&str, &str)] =
-    &[("src/runtime/allocator.rs", "calls mimalloc and `madvise`")];
+const UNSAFE_FILES: &[(&str, &str)] = &[(
+    "src/engine/runtime/allocator.rs",
+    "calls mimalloc and `madvise`",
+)];
 
 /// Files that may hold a banned word, and why.
 const WORDS_ALLOWED: &[(&str, &str, &str)] = &[(
@@ -400,9 +402,9 @@ fn closing(code: &[u8]) -> usize {
     code.len()
 }
 
-/// The folder or single file directly under `src/` that `path` belongs to: `src/wal/append.rs` is `wal`.
+/// The folder or single file directly under `src/` that `path` belongs to: `src/engine/wal/append.rs` is `wal`.
 fn module_of(path: &str) -> Option<&str> {
-    let rest = path.strip_prefix("src/")?;
+    let rest = path.strip_prefix("src/")?.split_once('/')?.1;
     let first = rest.split('/').next()?;
     Some(first.strip_suffix(".rs").unwrap_or(first))
 }
@@ -437,7 +439,7 @@ fn named_modules(path: &str, code: &str) -> Vec<(String, usize)> {
 /// How many `super` lead from the module in `path` to the crate root.
 fn depth_of(path: &str) -> usize {
     let inner = path.trim_start_matches("src/").trim_end_matches(".rs");
-    inner.split('/').filter(|part| *part != "mod").count()
+    inner.split('/').filter(|part| *part != "mod").count() - 1
 }
 
 /// The first names of a path tail: `a::b` gives `a`; `{a::b, c}` gives `a`, `c`.
@@ -569,7 +571,12 @@ fn check_size(path: &str, text: &str) -> Vec<String> {
 /// Every source file is reached from `lib.rs` or `main.rs` by `mod` declarations.
 fn check_dead_files(files: &BTreeMap<String, String>) -> Vec<String> {
     let mut reached = BTreeSet::new();
-    let mut todo: Vec<String> = vec!["src/lib.rs".into(), "src/main.rs".into()];
+    let mut todo: Vec<String> = vec![
+        "src/core/lib.rs".into(),
+        "src/engine/lib.rs".into(),
+        "src/server/lib.rs".into(),
+        "src/server/main.rs".into(),
+    ];
     while let Some(path) = todo.pop() {
         let Some(text) = files.get(&path) else {
             continue;
@@ -851,7 +858,12 @@ fn tree_is_tidy() {
 #[test]
 fn tree_walk_finds_the_sources() {
     let files = tree();
-    for path in ["src/lib.rs", "src/error.rs", "Cargo.toml", "tests/tidy.rs"] {
+    for path in [
+        "src/server/lib.rs",
+        "src/core/error/mod.rs",
+        "Cargo.toml",
+        "tests/tidy.rs",
+    ] {
         assert!(files.contains_key(path), "the walk misses {path}");
     }
 }
@@ -877,26 +889,29 @@ fn tables_name_each_folder_once() {
 
 #[test]
 fn floors_upward_import_is_found() {
-    let found = check_floors("src/lsm/state.rs", "use crate::store::Bucket;\n");
-    assert_eq!(found, ["src/lsm/state.rs:1: `lsm` may not import `store`"]);
+    let found = check_floors("src/core/lsm/state.rs", "use crate::store::Bucket;\n");
+    assert_eq!(
+        found,
+        ["src/core/lsm/state.rs:1: `lsm` may not import `store`"]
+    );
 }
 
 #[test]
 fn floors_sideways_import_in_a_group_is_found() {
     let text = "use crate::{\n    error::{Error, Result},\n    manifest::load,\n};\n";
-    assert_eq!(check_floors("src/wal/append.rs", text).len(), 1);
+    assert_eq!(check_floors("src/engine/wal/append.rs", text).len(), 1);
     let text = "use crate::{error::Error, store::Bucket, types};\n";
-    assert_eq!(check_floors("src/wal/append.rs", text), [""; 0]);
+    assert_eq!(check_floors("src/engine/wal/append.rs", text), [""; 0]);
 }
 
 #[test]
 fn floors_path_in_code_and_by_super_is_found() {
     let text = "fn f() { crate::http::router() }\n";
-    assert_eq!(check_floors("src/namespace/mod.rs", text).len(), 1);
+    assert_eq!(check_floors("src/engine/namespace/mod.rs", text).len(), 1);
     let text = "use super::super::store::Bucket;\n";
-    assert_eq!(check_floors("src/filter/eval.rs", text).len(), 1);
+    assert_eq!(check_floors("src/core/filter/eval.rs", text).len(), 1);
     assert_eq!(
-        check_floors("src/filter/eval.rs", "use super::store;\n"),
+        check_floors("src/core/filter/eval.rs", "use super::store;\n"),
         [""; 0]
     );
 }
@@ -904,54 +919,57 @@ fn floors_path_in_code_and_by_super_is_found() {
 #[test]
 fn floors_comment_and_string_are_no_import() {
     let text = "// crate::store\n/* crate::wal */\nconst A: &str = \"crate::http\";\n";
-    assert_eq!(check_floors("src/lsm/mod.rs", text), [""; 0]);
+    assert_eq!(check_floors("src/core/lsm/mod.rs", text), [""; 0]);
 }
 
 #[test]
 fn floors_tests_may_build_what_is_below_but_not_above() {
     let inline = "#[cfg(test)]\nmod tests {\n    use crate::store::Bucket;\n}\n";
-    assert_eq!(check_floors("src/http/mod.rs", inline), [""; 0]);
+    assert_eq!(check_floors("src/server/http/mod.rs", inline), [""; 0]);
     assert_eq!(
-        check_floors("src/http/tests.rs", "use crate::store::Bucket;\n"),
+        check_floors("src/server/http/tests.rs", "use crate::store::Bucket;\n"),
         [""; 0]
     );
-    assert_eq!(check_floors("src/lsm/mod.rs", inline).len(), 1);
+    assert_eq!(check_floors("src/core/lsm/mod.rs", inline).len(), 1);
     let shipped = "use crate::store::Bucket;\n";
-    assert_eq!(check_floors("src/http/mod.rs", shipped).len(), 1);
+    assert_eq!(check_floors("src/server/http/mod.rs", shipped).len(), 1);
 }
 
 #[test]
 fn floors_unknown_folder_is_found() {
-    assert_eq!(check_floors("src/helpers/mod.rs", "").len(), 1);
+    assert_eq!(check_floors("src/core/helpers/mod.rs", "").len(), 1);
 }
 
 #[test]
 fn pure_clock_and_runtime_are_found() {
     let text = "use std::time::SystemTime;\n#[tokio::test]\nasync fn f() {}\n";
-    assert_eq!(check_pure("src/vector/metric.rs", text).len(), 2);
-    assert_eq!(check_pure("src/store/mod.rs", text), [""; 0]);
+    assert_eq!(check_pure("src/core/vector/metric.rs", text).len(), 2);
+    assert_eq!(check_pure("src/engine/store/mod.rs", text), [""; 0]);
     let text = "// tokio is not used here\nlet tokios = 1;\n";
-    assert_eq!(check_pure("src/vector/metric.rs", text), [""; 0]);
+    assert_eq!(check_pure("src/core/vector/metric.rs", text), [""; 0]);
 }
 
 #[test]
 fn pure_environment_is_found_outside_the_loader() {
     let text = "let home = std::env::var(name);\n";
-    assert_eq!(check_pure("src/config/sections.rs", text).len(), 1);
-    assert_eq!(check_pure("src/config/load.rs", text), [""; 0]);
-    assert_eq!(check_pure("src/config/tests.rs", text), [""; 0]);
+    assert_eq!(check_pure("src/engine/config/sections.rs", text).len(), 1);
+    assert_eq!(check_pure("src/engine/config/load.rs", text), [""; 0]);
+    assert_eq!(check_pure("src/engine/config/tests.rs", text), [""; 0]);
     let inline = format!("#[cfg(test)]\nmod tests {{\n    {text}}}\n");
-    assert_eq!(check_pure("src/format/wal.rs", &inline), [""; 0]);
+    assert_eq!(check_pure("src/core/format/wal.rs", &inline), [""; 0]);
 }
 
 #[test]
 fn exclusive_names_are_found() {
     let text = "use object_store::path::Path;\n";
-    assert_eq!(check_exclusive("src/wal/append.rs", text).len(), 1);
-    assert_eq!(check_exclusive("src/store/s3.rs", text), [""; 0]);
+    assert_eq!(check_exclusive("src/engine/wal/append.rs", text).len(), 1);
+    assert_eq!(check_exclusive("src/engine/store/s3.rs", text), [""; 0]);
     let text = "fn f() -> StatusCode {}\n";
-    assert_eq!(check_exclusive("src/namespace/mod.rs", text).len(), 1);
-    assert_eq!(check_exclusive("src/http/error.rs", text), [""; 0]);
+    assert_eq!(
+        check_exclusive("src/engine/namespace/mod.rs", text).len(),
+        1
+    );
+    assert_eq!(check_exclusive("src/server/http/error.rs", text), [""; 0]);
 }
 
 #[test]
@@ -964,10 +982,10 @@ fn size_long_file_is_found() {
 #[test]
 fn dead_file_is_found() {
     let files: BTreeMap<String, String> = [
-        ("src/lib.rs", "pub mod wal;\n// mod lost;\n"),
-        ("src/wal/mod.rs", "mod append;\n"),
-        ("src/wal/append.rs", "mod inner;\n"),
-        ("src/wal/append/inner.rs", ""),
+        ("src/engine/lib.rs", "pub mod wal;\n// mod lost;\n"),
+        ("src/engine/wal/mod.rs", "mod append;\n"),
+        ("src/engine/wal/append.rs", "mod inner;\n"),
+        ("src/engine/wal/append/inner.rs", ""),
         ("src/lost.rs", ""),
     ]
     .into_iter()
@@ -1013,16 +1031,25 @@ fn log_form_upper_case_and_full_stop_are_found() {
 #[test]
 fn unsafe_outside_the_kernels_is_found() {
     let text = "fn f() { unsafe { g() } }\n";
-    assert_eq!(check_unsafe("src/store/local.rs", text).len(), 1);
-    assert_eq!(check_unsafe("src/vector/kernel/x86_64.rs", text), [""; 0]);
+    assert_eq!(check_unsafe("src/engine/store/local.rs", text).len(), 1);
+    assert_eq!(
+        check_unsafe("src/core/vector/kernel/x86_64.rs", text),
+        [""; 0]
+    );
     let text = "#![deny(unsafe_code)] // unsafe is confined\n";
-    assert_eq!(check_unsafe("src/lib.rs", text), [""; 0]);
+    assert_eq!(check_unsafe("src/server/lib.rs", text), [""; 0]);
 }
 
 #[test]
 fn mod_without_doc_is_found() {
-    assert_eq!(check_mod_doc("src/wal/mod.rs", "use std::fmt;\n").len(), 1);
-    assert_eq!(check_mod_doc("src/wal/mod.rs", "//! The log.\n"), [""; 0]);
+    assert_eq!(
+        check_mod_doc("src/engine/wal/mod.rs", "use std::fmt;\n").len(),
+        1
+    );
+    assert_eq!(
+        check_mod_doc("src/engine/wal/mod.rs", "//! The log.\n"),
+        [""; 0]
+    );
 }
 
 #[test]
@@ -1036,8 +1063,10 @@ fn page_without_or_with_a_lost_source_is_found() {
 
 #[test]
 fn described_metric_and_code_without_a_word_on_their_page_are_found() {
-    let text = "Error::new(\n  ErrorKind::Gone,\n  \"too_old\",\n  \"text\"); counter(\"elacsym_x_total\", \"Help.\")";
-    let check = |operating, errors| check_described("src/a.rs", text, operating, errors).len();
+    let text = "Self::TooOld => \"too_old\", counter(\"elacsym_x_total\", \"Help.\")";
+    let check = |operating, errors| {
+        check_described("src/core/error/code.rs", text, operating, errors).len()
+    };
     assert_eq!(check("", ""), 2);
     assert_eq!(check("`elacsym_x_total{kind}`", "`too_old`"), 0);
     assert_eq!(check("`elacsym_x_total_more`", "`too_old`"), 1);

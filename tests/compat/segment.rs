@@ -134,7 +134,7 @@ fn ids() -> [DocId; 3] {
     ["a", "b", "ü"].map(|id| DocId::String(id.into()))
 }
 
-fn batch() -> arrow::array::RecordBatch {
+fn batch() -> arrow_array::RecordBatch {
     let mut builder = RowsBuilder::new(&schema(), 3);
     for (row, id) in ids().into_iter().enumerate() {
         let values = attributes().into_iter().enumerate().filter(|_| row < 2);

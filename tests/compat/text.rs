@@ -1,6 +1,6 @@
 //! The golden text index: read back and compared with the rows it was made from.
 
-use arrow::array::RecordBatch;
+use arrow_array::RecordBatch;
 use bytes::Bytes;
 use elacsym::format::segment::{Footer, FooterRef, SealedSegment, seal};
 use elacsym::index::{build_text, verify_text};

@@ -1,0 +1,401 @@
+//! The IVF index of a vector attribute in a segment.
+//!
+//! Format: `docs/format/vectors.md`.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::panic::resume_unwind;
+use std::sync::Arc;
+use std::thread;
+
+use arrow_array::RecordBatch;
+
+use super::footer::names;
+use crate::error::Result;
+use crate::format::frame::{Cursor, corrupt};
+use crate::rows::{self, vectors::VectorColumn};
+use crate::types::{AttrId, DistanceMetric, NamespaceSchema};
+use crate::vector::ivf::{self, Cluster, Clusters, Reach, build};
+use crate::vector::rabitq::{RowCodeBits, Space};
+
+/// Minimum bytes of vectors for an index. An exact scan of this much takes about 50 microseconds.
+const INDEXED_BYTES_MIN: u64 = 512 << 10;
+/// Seed of the rotation, the samples and the initial centroids. Fixed, so that all segments share a space and a query is
+/// prepared only once.
+const SEED: u64 = 1;
+const ROW_BYTES: u64 = 4;
+
+/// Clusters of other segments, by attribute. A new index reuses suitable centroids, so that a search ranks them only once.
+pub type SharedClusters = BTreeMap<AttrId, Arc<VectorClusters>>;
+
+/// Sections of the index file, each with its name prefix.
+pub(super) type Sections = [(&'static str, Vec<u8>); 3];
+
+/// Whether `n_vectors` vectors are enough for an index.
+pub fn is_indexed(n_vectors: u64, vector_bytes: usize) -> bool {
+    n_vectors.saturating_mul(vector_bytes as u64) >= INDEXED_BYTES_MIN
+}
+
+/// Builds an index for each vector attribute with enough vectors.
+pub(super) fn build_all(
+    chunks: &[RecordBatch],
+    schema: &NamespaceSchema,
+    shared: &SharedClusters,
+) -> BTreeMap<AttrId, Sections> {
+    let vectors = schema.vectors().into_iter();
+    let built = vectors.filter_map(|(_, attribute)| {
+        let sections = build(chunks, attribute.id, schema.metric?, shared)?;
+        Some((attribute.id, sections))
+    });
+    built.collect()
+}
+
+/// Builds the index of one vector attribute; `None` if it has too few vectors.
+fn build(
+    chunks: &[RecordBatch],
+    attr: AttrId,
+    metric: DistanceMetric,
+    shared: &SharedClusters,
+) -> Option<Sections> {
+    let vectors = Vectors::of(chunks, attr);
+    if !is_indexed(vectors.rows.len() as u64, vectors.row_bytes) {
+        return None;
+    }
+    let n_vectors = u32::try_from(vectors.rows.len()).ok()?;
+    let read = |at: u32, out: &mut [f32]| vectors.read(at, out);
+    let shared = shared.get(&attr).filter(|shared| {
+        let shape = (shared.space.metric(), shared.space.dims());
+        shape == (metric, vectors.dims) && shared.suits(n_vectors)
+    });
+    let space = match shared {
+        Some(shared) => shared.space.clone(),
+        None => build::space(metric, vectors.dims, n_vectors, SEED, read),
+    };
+    let bits = RowCodeBits::Four;
+    let shared = shared.map(|shared| &*shared.clusters);
+    let index = build::build(&space, bits, n_vectors, SEED, shared, &Halves, read);
+    let head = encode_head(&space, bits, &index);
+    let clusters = Clusters::new(&space, bits, index.centroids, index.clusters, index.reach);
+    let mut scan = Vec::with_capacity(index.scan.len() + 4 * index.rows.len());
+    for cluster in 0..clusters.len() {
+        let codes = index.scan.get(clusters.scan_range(cluster));
+        scan.extend_from_slice(codes.unwrap_or_default());
+        let members = index
+            .rows
+            .get(clusters.slots(cluster))
+            .into_iter()
+            .flatten();
+        for row in members.filter_map(|at| vectors.row(*at)) {
+            scan.extend_from_slice(&row.to_le_bytes());
+        }
+    }
+    Some([
+        (names::CLUSTERS, head),
+        (names::SCAN_CODES, scan),
+        (names::ROW_CODES, index.codes),
+    ])
+}
+
+/// Processes the two halves of a range in parallel at low priority, because ingestion waits for the result.
+struct Halves;
+
+impl build::RangeExecutor for Halves {
+    fn run<T: Send>(&self, end: usize, work: impl Fn(Range<usize>) -> T + Sync) -> Vec<T> {
+        let half = end / 2;
+        let (last, first) = in_parallel(&|| work(half..end), || work(0..half));
+        vec![first, last]
+    }
+}
+
+/// Runs two closures in parallel, the first on a new thread; serially if no thread can be spawned.
+pub(super) fn in_parallel<A: Send, B>(
+    beside: &(impl Fn() -> A + Sync),
+    here: impl FnOnce() -> B,
+) -> (A, B) {
+    thread::scope(|scope| {
+        let thread = thread::Builder::new().name("codes".to_owned());
+        let thread = thread.spawn_scoped(scope, beside);
+        let here = here();
+        let beside = match thread {
+            Ok(thread) => thread.join().unwrap_or_else(|panic| resume_unwind(panic)),
+            Err(_) => beside(),
+        };
+        (beside, here)
+    })
+}
+
+/// The non-null vectors of several chunks, densely numbered.
+struct Vectors<'a> {
+    dims: usize,
+    row_bytes: usize,
+    /// The first row of each chunk, and its vectors.
+    chunks: Vec<(u32, Option<VectorColumn<'a>>)>,
+    /// The chunk of each vector, and its row in the segment.
+    rows: Vec<(u32, u32)>,
+}
+
+impl<'a> Vectors<'a> {
+    fn of(chunks: &'a [RecordBatch], attr: AttrId) -> Self {
+        let mut found = Self {
+            dims: 0,
+            row_bytes: 0,
+            chunks: Vec::with_capacity(chunks.len()),
+            rows: Vec::new(),
+        };
+        let mut start = 0;
+        for (number, chunk) in (0..).zip(chunks) {
+            let vectors = rows::vectors(chunk, attr);
+            let nulls = rows::vector_nulls(chunk, attr);
+            if let Some(vectors) = &vectors {
+                found.dims = vectors.dims();
+                found.row_bytes = vectors.dims() * vectors.element().bytes();
+                let has = |row: &usize| nulls.is_none_or(|nulls| nulls.is_valid(*row));
+                let present = (0..vectors.len()).filter(has);
+                // A segment's row count fits in a u32.
+                found
+                    .rows
+                    .extend(present.map(|row| (number, start + row as u32)));
+            }
+            found.chunks.push((start, vectors));
+            start += chunk.num_rows() as u32;
+        }
+        found
+    }
+
+    fn row(&self, at: u32) -> Option<u32> {
+        self.rows.get(at as usize).map(|(_, row)| *row)
+    }
+
+    fn read(&self, at: u32, out: &mut [f32]) {
+        let Some((chunk, row)) = self.rows.get(at as usize) else {
+            return;
+        };
+        if let Some((start, Some(vectors))) = self.chunks.get(*chunk as usize) {
+            vectors.read((row - start) as usize, out);
+        }
+    }
+}
+
+fn encode_head(space: &Space, bits: RowCodeBits, index: &ivf::Index) -> Vec<u8> {
+    let numbers = [
+        metric_code(space.metric()),
+        match bits {
+            RowCodeBits::Four => 4,
+            RowCodeBits::Eight => 8,
+        },
+        space.dims() as u32,
+        index.clusters.len() as u32,
+    ];
+    let mut out = space.seed().to_le_bytes().to_vec();
+    let reach = index.reach.clusters.iter().flatten();
+    for number in numbers.iter().chain(reach) {
+        out.extend_from_slice(&number.to_le_bytes());
+    }
+    for cluster in &index.clusters {
+        out.extend_from_slice(&cluster.rows.to_le_bytes());
+        out.extend_from_slice(&cluster.radius.to_le_bytes());
+        out.extend_from_slice(&cluster.spread.to_le_bytes());
+    }
+    for number in space.mean().iter().chain(&index.centroids) {
+        out.extend_from_slice(&number.to_le_bytes());
+    }
+    out
+}
+
+fn metric_code(metric: DistanceMetric) -> u32 {
+    match metric {
+        DistanceMetric::Cosine => 1,
+        DistanceMetric::EuclideanSquared => 2,
+        DistanceMetric::DotProduct => 3,
+    }
+}
+
+/// The byte ranges of a vector index in the index file.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct VectorIndex {
+    /// The input of [`VectorClusters::decode`].
+    pub clusters: Range<u64>,
+    pub(super) scan_codes: Range<u64>,
+    pub(super) row_codes: Range<u64>,
+}
+
+/// The decoded clusters of a vector attribute.
+#[derive(Debug)]
+pub struct VectorClusters {
+    /// The space of its codes.
+    pub space: Space,
+    /// Centroids and code offsets.
+    pub clusters: Arc<Clusters>,
+    place: VectorIndex,
+    /// Code ranges that are read as a unit, in ascending order.
+    pieces: Vec<Range<u64>>,
+}
+
+/// Maximum size of a piece: the codes of consecutive, and thus nearby, clusters that are read and cached together. Looking up a
+/// piece costs more than scanning a small cluster.
+const PIECE_BYTES: u64 = 64 << 10;
+
+impl VectorClusters {
+    /// Decodes the clusters of an index of `n_vectors` vectors of `dims` dimensions.
+    ///
+    /// Errors: `Corrupted` naming `key` if they are inconsistent with the segment, each other or `metric`.
+    pub fn decode(
+        key: &str,
+        place: &VectorIndex,
+        (metric, dims, n_vectors): (DistanceMetric, u32, u32),
+        bytes: &[u8],
+    ) -> Result<Self> {
+        let mut cursor = Cursor::new(key, bytes);
+        let seed = cursor.u64()?;
+        let expect = |what: &str, expected: u32, found: u32| match expected == found {
+            true => Ok(()),
+            false => Err(corrupt(key, what, expected, found)),
+        };
+        expect("metric of vectors", metric_code(metric), cursor.u32()?)?;
+        let bits = match cursor.u32()? {
+            4 => RowCodeBits::Four,
+            8 => RowCodeBits::Eight,
+            other => return Err(corrupt(key, "bits of row codes", "4 or 8", other)),
+        };
+        expect("dimensions of vectors", dims, cursor.u32()?)?;
+        let n_clusters = cursor.u32()?;
+        if !(1..=n_vectors).contains(&n_clusters) {
+            let expected = format!("1 to {n_vectors}");
+            return Err(corrupt(key, "clusters", expected, n_clusters));
+        }
+        let mut reach = Reach::default();
+        for clusters in reach.clusters.iter_mut().flatten() {
+            *clusters = cursor.u32()?;
+        }
+        let mut clusters = Vec::new();
+        let mut n_rows = 0_u64;
+        for _ in 0..n_clusters {
+            let cluster = Cluster {
+                rows: cursor.u32()?,
+                radius: f32::from_bits(cursor.u32()?),
+                spread: f32::from_bits(cursor.u32()?),
+            };
+            n_rows += u64::from(cluster.rows);
+            clusters.push(cluster);
+        }
+        let is_whole = clusters.iter().all(|cluster| cluster.rows > 0);
+        if !is_whole || n_rows != u64::from(n_vectors) {
+            return Err(corrupt(key, "rows of clusters", n_vectors, n_rows));
+        }
+        let mean = floats(&mut cursor, dims as usize)?;
+        let space = Space::new(metric, dims as usize, seed, &mean);
+        let n_components = (n_clusters as usize).saturating_mul(space.padded_dims());
+        let centroids = floats(&mut cursor, n_components)?;
+        let clusters = Clusters::new(&space, bits, centroids, clusters, reach);
+        let mut opened = Self {
+            space,
+            clusters: Arc::new(clusters),
+            place: place.clone(),
+            pieces: Vec::new(),
+        };
+        let last = opened.clusters.len() - 1;
+        let ends = (opened.scan_codes(last).end, opened.row_codes(last).end);
+        let expected = (place.scan_codes.end, place.row_codes.end);
+        let in_order = place.scan_codes.end <= place.row_codes.start;
+        if ends != expected || !in_order || !cursor.is_empty() {
+            let (expected, found) = (format!("{expected:?}"), format!("{ends:?}"));
+            return Err(corrupt(key, "ends of codes", expected, found));
+        }
+        let scan = opened.runs(PIECE_BYTES, Self::scan_codes);
+        let rows = opened.runs(PIECE_BYTES, Self::row_codes);
+        opened.pieces = scan
+            .into_iter()
+            .chain(rows)
+            .map(|(_, codes)| codes)
+            .collect();
+        Ok(opened)
+    }
+
+    /// Ranges of the index file that hold the scan codes and the row codes of all clusters.
+    pub fn codes(&self) -> [Range<u64>; 2] {
+        [self.place.scan_codes.clone(), self.place.row_codes.clone()]
+    }
+
+    /// Bytes of the codes of all clusters.
+    pub fn codes_bytes(&self) -> u64 {
+        let sections = self.codes().into_iter();
+        sections.map(|section| section.end - section.start).sum()
+    }
+
+    /// The index file range of a cluster's scan codes and row numbers: the input of [`Self::split`].
+    pub fn scan_codes(&self, cluster: usize) -> Range<u64> {
+        let (codes, slots) = (
+            self.clusters.scan_range(cluster),
+            self.clusters.slots(cluster),
+        );
+        let at = |codes: usize, slot: usize| {
+            self.place.scan_codes.start + codes as u64 + slot as u64 * ROW_BYTES
+        };
+        at(codes.start, slots.start)..at(codes.end, slots.end)
+    }
+
+    /// Groups clusters into runs of at most `most` bytes, but at least one cluster, and returns them with their byte ranges.
+    /// `codes` is [`Self::scan_codes`] or [`Self::row_codes`].
+    pub fn runs(
+        &self,
+        most: u64,
+        codes: impl Fn(&Self, usize) -> Range<u64>,
+    ) -> Vec<(Range<usize>, Range<u64>)> {
+        let mut runs: Vec<(Range<usize>, Range<u64>)> = Vec::new();
+        for cluster in 0..self.clusters.len() {
+            let codes = codes(self, cluster);
+            match runs.last_mut() {
+                Some((clusters, all)) if codes.end - all.start <= most => {
+                    clusters.end = cluster + 1;
+                    all.end = codes.end;
+                }
+                _ => runs.push((cluster..cluster + 1, codes)),
+            }
+        }
+        runs
+    }
+
+    /// The piece that contains a cluster's codes.
+    pub fn piece_of(&self, codes: &Range<u64>) -> Range<u64> {
+        let at = self
+            .pieces
+            .partition_point(|piece| piece.end <= codes.start);
+        self.pieces.get(at).unwrap_or(codes).clone()
+    }
+
+    /// The index file range of a cluster's row codes.
+    pub fn row_codes(&self, cluster: usize) -> Range<u64> {
+        let codes = self.clusters.codes_range(cluster);
+        let start = self.place.row_codes.start;
+        start + codes.start as u64..start + codes.end as u64
+    }
+
+    /// Splits a cluster's bytes into scan codes and `u32` row numbers.
+    pub fn split<'a>(&self, cluster: usize, bytes: &'a [u8]) -> (&'a [u8], &'a [u8]) {
+        let codes = self.clusters.scan_range(cluster);
+        bytes.split_at(codes.len().min(bytes.len()))
+    }
+
+    /// Whether an index of `n_vectors` vectors should reuse these centroids.
+    pub fn suits(&self, n_vectors: u32) -> bool {
+        build::is_shared(n_vectors, &self.clusters)
+    }
+
+    /// Approximate memory usage in bytes.
+    pub fn memory_bytes(&self) -> u64 {
+        self.clusters.memory_bytes() as u64
+    }
+}
+
+fn floats(cursor: &mut Cursor<'_>, count: usize) -> Result<Vec<f32>> {
+    let bytes = cursor.bytes(count.saturating_mul(4))?;
+    let (values, _) = bytes.as_chunks::<4>();
+    let values: Vec<f32> = values
+        .iter()
+        .map(|value| f32::from_le_bytes(*value))
+        .collect();
+    match values.iter().all(|value| value.is_finite()) {
+        true => Ok(values),
+        false => Err(cursor.corrupt("centroids", "finite numbers", "others")),
+    }
+}

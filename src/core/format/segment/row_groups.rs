@@ -1,0 +1,152 @@
+//! Row groups of a Parquet file, written column by column.
+//!
+//! Arrow's writer buffers a whole row group, and derives two levels and an index for each component of a vector. Columns of `f32`
+//! vectors without nulls go to the file directly instead, with the same levels for every row.
+
+use arrow_array::cast::AsArray;
+use arrow_array::types::Float32Type;
+use arrow_array::{Array, ArrayRef, RecordBatch};
+use parquet::arrow::ArrowWriter;
+use parquet::arrow::arrow_writer::compute_leaves;
+use parquet::data_type::FloatType;
+use parquet::errors::{ParquetError, Result};
+use parquet::file::writer::SerializedColumnWriter;
+
+/// Vectors per call to the column writer.
+const ROWS_AT_ONCE: usize = 256;
+
+/// Writes batches of the writer's schema in row groups of `group_rows` rows, and returns the file.
+pub(super) fn write(
+    writer: ArrowWriter<Vec<u8>>,
+    batches: &[RecordBatch],
+    group_rows: usize,
+) -> Result<Vec<u8>> {
+    let (mut file, factory) = writer.into_serialized_writer()?;
+    let descriptor = file.schema_descr();
+    let roots: Vec<usize> = (0..descriptor.num_columns())
+        .map(|leaf| descriptor.get_column_root_idx(leaf))
+        .collect();
+    let fields = batches
+        .first()
+        .map(|batch| batch.schema_ref().fields().clone())
+        .unwrap_or_default();
+    for (number, batches) in groups(batches, group_rows).iter().enumerate() {
+        let mut leaf_writers = factory.create_column_writers(number)?.into_iter();
+        let mut group = file.next_row_group()?;
+        for (root, (field, leaves)) in fields.iter().zip(roots.chunk_by(|a, b| a == b)).enumerate()
+        {
+            let mut writers: Vec<_> = leaf_writers.by_ref().take(leaves.len()).collect();
+            let columns = batches.iter().map(|batch| batch.column(root));
+            if let Some(vectors) = columns
+                .clone()
+                .map(dense_vectors)
+                .collect::<Option<Vec<_>>>()
+            {
+                let missing = || ParquetError::General(format!("no column for `{}`", field.name()));
+                write_vectors(group.next_column()?.ok_or_else(missing)?, &vectors)?;
+                continue;
+            }
+            for column in columns {
+                for (writer, leaf) in writers.iter_mut().zip(compute_leaves(field, column)?) {
+                    writer.write(&leaf)?;
+                }
+            }
+            for writer in writers {
+                writer.close()?.append_to_row_group(&mut group)?;
+            }
+        }
+        group.close()?;
+    }
+    file.into_inner()
+}
+
+/// Slices batches into groups of `most` rows, without copying.
+fn groups(batches: &[RecordBatch], most: usize) -> Vec<Vec<RecordBatch>> {
+    let (mut groups, mut group, mut room) = (Vec::new(), Vec::new(), most);
+    for batch in batches {
+        let mut start = 0;
+        while start < batch.num_rows() {
+            let count = room.min(batch.num_rows() - start);
+            group.push(batch.slice(start, count));
+            (start, room) = (start + count, room - count);
+            if room == 0 {
+                groups.push(std::mem::take(&mut group));
+                room = most;
+            }
+        }
+    }
+    groups.extend((!group.is_empty()).then_some(group));
+    groups
+}
+
+/// The components and dimensions of a column of `f32` vectors without nulls.
+fn dense_vectors(column: &ArrayRef) -> Option<(&[f32], usize)> {
+    let lists = column
+        .as_fixed_size_list_opt()
+        .filter(|lists| lists.null_count() == 0)?;
+    let components = lists.values().as_primitive_opt::<Float32Type>()?;
+    Some((components.values(), lists.value_length() as usize))
+}
+
+fn write_vectors(mut column: SerializedColumnWriter<'_>, parts: &[(&[f32], usize)]) -> Result<()> {
+    let writer = column.typed::<FloatType>();
+    let dims = parts.first().map_or(1, |(_, dims)| *dims);
+    let defined = vec![writer.get_descriptor().max_def_level(); ROWS_AT_ONCE * dims];
+    // Repetition level 0 starts a row.
+    let repeated: Vec<i16> = (0..dims).map(|at| i16::from(at > 0)).collect();
+    let repeated = repeated.repeat(ROWS_AT_ONCE);
+    for components in parts
+        .iter()
+        .flat_map(|(part, _)| part.chunks(ROWS_AT_ONCE * dims))
+    {
+        writer.write_batch(
+            components,
+            defined.get(..components.len()),
+            repeated.get(..components.len()),
+        )?;
+    }
+    column.close()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use arrow_array::{FixedSizeListArray, UInt64Array};
+    use arrow_select::concat::concat_batches;
+    use bytes::Bytes;
+    use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
+
+    use super::*;
+
+    #[test]
+    fn row_groups_with_and_without_null_vectors_read_back_as_written() {
+        let vector =
+            |row: u16| (row != 700).then(|| [0.0, 0.25, 0.5].map(|x| Some(x + f32::from(row))));
+        let vectors =
+            FixedSizeListArray::from_iter_primitive::<Float32Type, _, _>((0..1_000).map(vector), 3);
+        let numbers: ArrayRef = Arc::new(UInt64Array::from_iter_values(0..1_000));
+        let all = [
+            ("a", Arc::clone(&numbers)),
+            ("v", Arc::new(vectors)),
+            ("z", numbers),
+        ];
+        let all = RecordBatch::try_from_iter(all).expect("a batch");
+        let batches = [all.slice(0, 10), all.slice(10, 0), all.slice(10, 990)];
+        for (group_rows, n_groups) in [(300, 4), (500, 2), (5_000, 1)] {
+            let writer = ArrowWriter::try_new(Vec::new(), all.schema(), None).expect("a writer");
+            let file = Bytes::from(write(writer, &batches, group_rows).expect("a file"));
+            let reader = ParquetRecordBatchReaderBuilder::try_new(file).expect("Parquet");
+            assert_eq!(reader.metadata().num_row_groups(), n_groups);
+            let read: Vec<_> = reader
+                .build()
+                .expect("a reader")
+                .map(|batch| batch.expect("rows"))
+                .collect();
+            assert_eq!(
+                concat_batches(&all.schema(), &read).expect("one schema"),
+                all
+            );
+        }
+    }
+}

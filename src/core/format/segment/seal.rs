@@ -1,0 +1,470 @@
+//! Sealing: encodes rows as the two files of a segment and verifies both by reading them back.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+use arrow_array::{Array, RecordBatch};
+use bytes::Bytes;
+use xxhash_rust::xxh3::xxh3_128;
+
+use super::clusters::{self, SharedClusters};
+use super::footer::{
+    ColumnHead, FooterDraft, Head, RowOrder, names, section_name, text_section_name,
+};
+use super::sums::{BlockSums, SUM_BLOCK_BYTES};
+use super::vectors::{Page, VectorPages};
+use super::verify::{TextSums, UNNAMED, mismatch, part_of, verify, verify_documents};
+use super::{ids, metadata, parquet, sort, stats};
+use crate::error::{Error, Result};
+use crate::index::{self, TextSection};
+use crate::rows::{self, layout};
+use crate::text::Analyzer;
+use crate::types::{
+    Analysis, AttrId, AttributeSchema, AttributeType, FooterRef, IdKind, NamespaceSchema,
+    ObjectRef, Stats, TextIndexes, VectorElement, WalSeq, limits,
+};
+
+/// The indexes of vector attributes.
+type Codes = BTreeMap<AttrId, clusters::Sections>;
+
+/// Minimum bytes prefetched with the footer, file size permitting. Transferring them takes about as long as one more request.
+const LEAD_BYTES_MIN: usize = 1 << 20;
+
+/// Maximum bytes of term dictionaries and attribute indexes prefetched with the footer; a vector query may not need them.
+const LEAD_BYTES_MAX: usize = 4 << 20;
+
+/// The two files of a new segment and the metadata for its log entry.
+#[derive(Debug, Clone)]
+pub struct SealedSegment {
+    /// The documents.
+    pub parquet: Bytes,
+    /// The index file, ending in the footer.
+    pub index: Bytes,
+    /// XXH3-128 of `parquet` and of `index`.
+    pub hashes: [u128; 2],
+    /// The location of the footer in the index file.
+    pub footer: FooterRef,
+    /// The row count.
+    pub rows: u64,
+    /// The bytes of all values, as `rows::logical_bytes` counts them.
+    pub logical_bytes: u64,
+    /// Summary statistics.
+    pub stats: Stats,
+    /// Attributes that have values but no index because they were not filterable, ascending.
+    pub unindexed: Vec<AttrId>,
+    /// Text indexes.
+    pub texts: TextIndexes,
+}
+
+/// Builds a reference to a file: path, length and hash.
+pub fn object_ref(path: String, bytes: &[u8]) -> ObjectRef {
+    ObjectRef {
+        path,
+        bytes: bytes.len() as u64,
+        hash: xxh3_128(bytes),
+    }
+}
+
+/// Seals rows into a segment: at least one row, ids unique, in any order.
+///
+/// The output is decoded and compared with the rows, vectors byte for byte at the ranges in the footer. Takes about three times
+/// the rows' memory. Errors: `Internal` for duplicate ids, no rows, too many rows or failed verification; `Corrupted` if a
+/// batch does not match the schema.
+pub fn seal(batches: &[RecordBatch], schema: &NamespaceSchema) -> Result<SealedSegment> {
+    seal_with_clusters(batches, schema, &SharedClusters::default())
+}
+
+/// Like [`seal`], but reuses suitable centroids from other segments.
+pub fn seal_with_clusters(
+    batches: &[RecordBatch],
+    schema: &NamespaceSchema,
+    shared: &SharedClusters,
+) -> Result<SealedSegment> {
+    let chunks = sort::sorted(batches, schema)?;
+    let build = || clusters::build_all(&chunks, schema, shared);
+    let (codes, documents) = match schema.vectors().is_empty() {
+        true => (build(), write_documents(&chunks, schema)),
+        false => clusters::in_parallel(&build, || write_documents(&chunks, schema)),
+    };
+    finish(documents?, &chunks, schema, codes)
+}
+
+/// Sorted rows and the indexes of their vectors: the part of a segment that does not depend on its log position.
+#[derive(Debug)]
+pub struct SegmentDraft {
+    chunks: Vec<RecordBatch>,
+    codes: Codes,
+}
+
+impl SegmentDraft {
+    /// Sorts and indexes rows without log positions. Arguments and errors: as [`seal_with_clusters`].
+    pub fn new(
+        batches: &[RecordBatch],
+        schema: &NamespaceSchema,
+        shared: &SharedClusters,
+    ) -> Result<Self> {
+        let chunks = sort::sorted(batches, schema)?;
+        let codes = clusters::build_all(&chunks, schema, shared);
+        Ok(Self { chunks, codes })
+    }
+
+    /// Seals the rows as written at `seq`, which is stored if `schema` has a column for it. Errors: as [`seal`].
+    pub fn seal(self, schema: &NamespaceSchema, seq: WalSeq) -> Result<SealedSegment> {
+        let stamp = |chunk: &RecordBatch| {
+            rows::align(
+                &rows::with_seqs(chunk, vec![seq.0; chunk.num_rows()])?,
+                schema,
+            )
+        };
+        let chunks: Vec<RecordBatch> = self.chunks.iter().map(stamp).collect::<Result<_>>()?;
+        finish(
+            write_documents(&chunks, schema)?,
+            &chunks,
+            schema,
+            self.codes,
+        )
+    }
+}
+
+/// Adds the index file to the documents.
+fn finish(
+    (file, head): (Bytes, Head),
+    chunks: &[RecordBatch],
+    schema: &NamespaceSchema,
+    codes: Codes,
+) -> Result<SealedSegment> {
+    let derived = derive(&file, head, chunks, schema, codes)?;
+    Ok(SealedSegment {
+        hashes: [xxh3_128(&file), xxh3_128(&derived.index)],
+        parquet: file,
+        index: derived.index,
+        footer: derived.footer,
+        rows: derived.rows,
+        logical_bytes: derived.logical_bytes,
+        stats: derived.stats,
+        unindexed: derived.unindexed,
+        texts: derived.texts,
+    })
+}
+
+/// Writes the documents of a segment and reads them back.
+fn write_documents(chunks: &[RecordBatch], schema: &NamespaceSchema) -> Result<(Bytes, Head)> {
+    let file = Bytes::from(parquet::write(chunks, schema)?);
+    let head = head_of(&file, chunks, schema)?;
+    verify_documents(&file, head.clone(), chunks, schema)?;
+    Ok((file, head))
+}
+
+/// The index file and metadata derived from a segment's documents.
+#[derive(Debug)]
+pub(super) struct IndexFile {
+    pub(super) index: Bytes,
+    pub(super) footer: FooterRef,
+    pub(super) rows: u64,
+    pub(super) logical_bytes: u64,
+    pub(super) stats: Stats,
+    pub(super) unindexed: Vec<AttrId>,
+    pub(super) texts: TextIndexes,
+}
+
+/// Builds and verifies the index file for a Parquet file and its rows.
+pub(super) fn derive(
+    file: &Bytes,
+    head: Head,
+    chunks: &[RecordBatch],
+    schema: &NamespaceSchema,
+    mut codes: Codes,
+) -> Result<IndexFile> {
+    let (rows, kind) = (head.rows, head.id_kind);
+    let (logical_bytes, stats) = (head.logical_bytes, head.stats.clone());
+    let mut draft = FooterDraft {
+        head,
+        parts: Vec::new(),
+    };
+    let tail = metadata::tail_start(UNNAMED, file)?;
+    draft.part(
+        names::PARQUET.to_owned(),
+        part_of(file, tail..file.len() as u64)?,
+    );
+    draft.part(
+        names::PARQUET_SUMS.to_owned(),
+        &BlockSums::of(file).encode(),
+    );
+
+    let (mut index, directory) = ids::build(kind, chunks, 0);
+    let span = (0, index.len() as u64);
+    draft.head.sections.insert(names::IDS.to_owned(), span);
+    draft.part(names::ID_DIRECTORY.to_owned(), &directory.encode());
+    draft.part(names::ID_FILTER.to_owned(), &directory.filter.encode());
+    let mut clusters = Vec::new();
+    for (_, attribute) in schema.vectors() {
+        if let AttributeType::Vector { dims, element } = attribute.kind {
+            let shape = (dims, element);
+            add_vectors(&mut draft, &mut index, file, chunks, (attribute.id, shape))?;
+            if let Some(codes) = codes.remove(&attribute.id) {
+                clusters.extend(add_codes(&mut draft, &mut index, attribute.id, codes));
+            }
+        }
+    }
+    // The start of the sections that searches read first: terms, attribute indexes and vector clusters.
+    let mut words = index.len();
+    let mut cut = BTreeMap::new();
+    for (attr, text) in schema.texts() {
+        if has_values(&draft.head, attr) {
+            let sums;
+            (words, sums) = add_text(&mut draft, &mut index, chunks, (attr, &text.analysis))?;
+            cut.insert(attr, sums);
+        }
+    }
+    let attributes = index.len();
+    let mut unindexed = Vec::new();
+    for (_, attribute) in layout::attributes_in_order(schema) {
+        if !has_values(&draft.head, attribute.id) {
+            continue;
+        }
+        let is_indexable = is_indexable(attribute.kind);
+        if attribute.kind == AttributeType::Sparse || (is_indexable && attribute.filterable) {
+            add_attribute(&mut draft, &mut index, chunks, attribute)?;
+        } else if is_indexable && attribute.id != AttrId::SEQ {
+            unindexed.push(attribute.id);
+        }
+    }
+    let lead = add_lead(&mut draft, &mut index, [words, attributes], clusters);
+    draft.part(
+        names::INDEX_SUMS.to_owned(),
+        &BlockSums::of(&index).encode(),
+    );
+    let (footer, mut place) = draft.seal(index.len() as u64)?;
+    place.lead = lead as u64;
+    index.extend_from_slice(&footer);
+    let index = Bytes::from(index);
+    verify(&index, chunks, &place, (schema, &cut))?;
+    Ok(IndexFile {
+        index,
+        footer: place,
+        rows,
+        logical_bytes,
+        stats,
+        unindexed,
+        texts: TextIndexes::of(schema),
+    })
+}
+
+/// Builds the footer head for a Parquet file, without any index sections.
+pub(super) fn head_of(
+    file: &Bytes,
+    chunks: &[RecordBatch],
+    schema: &NamespaceSchema,
+) -> Result<Head> {
+    let rows: u64 = chunks.iter().map(|chunk| chunk.num_rows() as u64).sum();
+    let stats = stats::of(chunks, schema).filter(|_| rows <= limits::SEGMENT_ROWS_MAX);
+    let Some(stats) = stats else {
+        return Err(Error::internal(format!(
+            "rows of a segment: expected 1 to {}, found {rows}",
+            limits::SEGMENT_ROWS_MAX
+        )));
+    };
+    Ok(Head {
+        rows,
+        row_order: RowOrder::Ids,
+        logical_bytes: chunks.iter().map(rows::logical_bytes).sum(),
+        id_kind: schema.id_kind.unwrap_or(IdKind::Uint),
+        parquet_bytes: file.len() as u64,
+        columns: column_heads(chunks, schema),
+        stats,
+        sections: BTreeMap::new(),
+        parts: BTreeMap::new(),
+    })
+}
+
+fn has_values(head: &Head, attr: AttrId) -> bool {
+    let column = head.columns.get(&attr);
+    column.is_some_and(|column| column.nulls < head.rows)
+}
+
+/// Whether a type supports a filter index. Lists that have always been empty have no type yet.
+fn is_indexable(kind: AttributeType) -> bool {
+    match kind {
+        AttributeType::Scalar(_) | AttributeType::Array(_) => true,
+        AttributeType::ArrayUnknown
+        | AttributeType::Bytes
+        | AttributeType::Sparse
+        | AttributeType::Vector { .. } => false,
+    }
+}
+
+fn column_heads(chunks: &[RecordBatch], schema: &NamespaceSchema) -> BTreeMap<AttrId, ColumnHead> {
+    let attributes = layout::attributes_in_order(schema).into_iter();
+    attributes
+        .map(|(_, attribute)| {
+            let columns = chunks
+                .iter()
+                .filter_map(|chunk| layout::column(chunk, attribute.id));
+            let head = ColumnHead {
+                kind: attribute.kind,
+                nulls: columns.map(|column| column.null_count() as u64).sum(),
+            };
+            (attribute.id, head)
+        })
+        .collect()
+}
+
+/// Locates and verifies a vector column's values in the written file, and adds their page directory and checksums.
+fn add_vectors(
+    draft: &mut FooterDraft,
+    index: &mut Vec<u8>,
+    file: &Bytes,
+    chunks: &[RecordBatch],
+    (attr, shape): (AttrId, (u32, VectorElement)),
+) -> Result<()> {
+    let decoded = metadata::decode(UNNAMED, file.len() as u64, file.clone())?;
+    let root = draft.head.columns.range(..attr).count() + 1;
+    let places = metadata::pages(UNNAMED, decoded.metadata(), attr, root)?;
+    let mut vectors = chunks.iter().flat_map(|chunk| vectors_of(chunk, attr));
+    let mut present = vec![0_u64; draft.head.rows.div_ceil(64) as usize];
+    let (mut pages, mut value, mut checks) = (Vec::new(), 0_u32, Vec::new());
+    let mut expected: Vec<u8> = Vec::new();
+    for place in places {
+        expected.clear();
+        let first_value = value;
+        for row in place.rows.clone() {
+            let vector = vectors.next().ok_or_else(|| mismatch("pages of vectors"))?;
+            let Some(vector) = vector else {
+                continue;
+            };
+            let start = expected.len();
+            expected.extend_from_slice(&vector);
+            let bytes = expected.get(start..).unwrap_or_default();
+            checks.extend_from_slice(&crc32c::crc32c(bytes).to_le_bytes());
+            if let Some(word) = present.get_mut((row / 64) as usize) {
+                *word |= 1 << (row % 64);
+            }
+            value += 1;
+        }
+        let values_at = place.end.saturating_sub(expected.len() as u64);
+        if part_of(file, values_at..place.end)? != expected {
+            return Err(mismatch("bytes of vectors"));
+        }
+        pages.push(Page {
+            first_row: place.rows.start,
+            first_value,
+            values_at,
+        });
+    }
+    if vectors.next().is_some() {
+        return Err(mismatch("pages of vectors"));
+    }
+    let start = index.len() as u64;
+    index.extend_from_slice(&checks);
+    let checks = start..index.len() as u64;
+    let rows = draft.head.rows as u32;
+    let present = (value != rows).then_some(present);
+    let pages = VectorPages::new(attr, shape, rows, pages, present, checks);
+    let span = (pages.checks().start, pages.checks().end);
+    let name = format!("{}{}", names::CHECKS, attr.0);
+    draft.head.sections.insert(name, span);
+    draft.part(format!("{}{}", names::PAGES, attr.0), &pages.encode_pages());
+    if let Some(present) = pages.encode_present() {
+        draft.part(format!("{}{}", names::PRESENT, attr.0), &present);
+    }
+    Ok(())
+}
+
+/// Appends the cluster sections, which every vector search reads first, next to the footer. Returns the bytes to prefetch with
+/// the footer, from the first of `starts` that is within the limit.
+fn add_lead(
+    draft: &mut FooterDraft,
+    index: &mut Vec<u8>,
+    starts: [usize; 2],
+    clusters: Vec<(String, Vec<u8>)>,
+) -> usize {
+    let is_small = |start: &usize| index.len() - start <= LEAD_BYTES_MAX;
+    let first = starts.into_iter().find(is_small).unwrap_or(index.len());
+    for (name, bytes) in clusters {
+        draft.section(name, index, &bytes);
+    }
+    let first = first.min(index.len().saturating_sub(LEAD_BYTES_MIN));
+    index.len() - first / SUM_BLOCK_BYTES * SUM_BLOCK_BYTES
+}
+
+/// Appends the codes of a vector attribute and returns its cluster section, to be appended later.
+fn add_codes(
+    draft: &mut FooterDraft,
+    index: &mut Vec<u8>,
+    attr: AttrId,
+    codes: clusters::Sections,
+) -> Option<(String, Vec<u8>)> {
+    let mut clusters = None;
+    for (name, bytes) in codes {
+        let section = format!("{name}{}", attr.0);
+        match name {
+            names::CLUSTERS => clusters = Some((section, bytes)),
+            _ => draft.section(section, index, &bytes),
+        }
+    }
+    clusters
+}
+
+/// Appends the index of a filterable or sparse vector attribute.
+fn add_attribute(
+    draft: &mut FooterDraft,
+    index: &mut Vec<u8>,
+    chunks: &[RecordBatch],
+    attribute: &AttributeSchema,
+) -> Result<()> {
+    let attr = attribute.id;
+    let start = index.len() as u64;
+    let made = match attribute.kind {
+        AttributeType::Sparse => {
+            let made = index::build_sparse(chunks, attr, start)?;
+            made.map(|made| (made.sections, made.index.encode()))
+        }
+        kind => {
+            let made = index::build(chunks, attr, kind, start)?;
+            made.map(|made| (made.sections, made.index.encode()))
+        }
+    };
+    let Some((sections, directory)) = made else {
+        return Ok(());
+    };
+    for (section, bytes) in sections {
+        draft.section(section_name(attr, section), index, &bytes);
+    }
+    let name = format!("{}{}", names::ATTRIBUTE, attr.0);
+    draft.part(name, &directory);
+    Ok(())
+}
+
+/// Appends the text index of an attribute; returns the end offset of its posting lists, and its checksums.
+fn add_text(
+    draft: &mut FooterDraft,
+    index: &mut Vec<u8>,
+    chunks: &[RecordBatch],
+    (attr, analysis): (AttrId, &Analysis),
+) -> Result<(usize, TextSums)> {
+    let mut analyzer = Analyzer::new(analysis);
+    let made = index::build_text(chunks, attr, index.len() as u64, |text, each| {
+        analyzer.each_token(text, each);
+    })?;
+    let mut first = index.len();
+    for (section, bytes) in made.sections {
+        draft.section(text_section_name(attr, section), index, &bytes);
+        if section == TextSection::Lists {
+            first = index.len();
+        }
+    }
+    draft.part(format!("{}{}", names::TEXT, attr.0), &made.index.encode());
+    Ok((first, made.sums))
+}
+
+/// The bytes of the vectors of a chunk, row by row; `None` for a row without one.
+fn vectors_of(chunk: &RecordBatch, attr: AttrId) -> impl Iterator<Item = Option<Cow<'_, [u8]>>> {
+    let nulls = rows::vector_nulls(chunk, attr);
+    let vectors = rows::vectors(chunk, attr).into_iter();
+    vectors.flat_map(move |vectors| {
+        (0..vectors.len()).map(move |row| {
+            let has = nulls.is_none_or(|nulls| nulls.is_valid(row));
+            has.then(|| vectors.bytes(row..row + 1))
+        })
+    })
+}

@@ -1,0 +1,65 @@
+//! Sorts rows by id into batch-sized chunks.
+
+use arrow_array::RecordBatch;
+use arrow_select::interleave;
+
+use crate::error::{Error, Result};
+use crate::rows;
+use crate::types::{DocId, NamespaceSchema};
+
+/// Minimum average batch size for passing sorted input through, as is common in bulk loads. Smaller batches cost more to
+/// process than to copy.
+const ROWS_WHOLE: usize = 1_024;
+
+/// Aligns batches to the schema and sorts their rows by id. Large, already sorted batches are not copied.
+///
+/// Errors: `Internal` if an id occurs twice, and like `rows::align`.
+pub(super) fn sorted(
+    batches: &[RecordBatch],
+    schema: &NamespaceSchema,
+) -> Result<Vec<RecordBatch>> {
+    let aligned = batches
+        .iter()
+        .map(|batch| rows::align(batch, schema))
+        .collect::<Result<Vec<_>>>()?;
+    let mut order: Vec<(DocId, usize, usize)> = Vec::new();
+    for (at, batch) in aligned.iter().enumerate() {
+        let ids = rows::ids_of(rows::id_column(batch));
+        order.extend(ids.into_iter().enumerate().map(|(row, id)| (id, at, row)));
+    }
+    order.sort_unstable();
+    let twice = order
+        .iter()
+        .zip(order.iter().skip(1))
+        .find(|(a, b)| a.0 == b.0);
+    if let Some((id, _)) = twice {
+        return Err(Error::internal(format!(
+            "rows of a segment: id `{}` occurs twice",
+            id.0
+        )));
+    }
+    let order: Vec<(usize, usize)> = order.into_iter().map(|(_, at, row)| (at, row)).collect();
+    let logical = aligned.iter().map(rows::logical_bytes).sum();
+    let most = super::batch_rows(logical);
+    if order.is_sorted() && order.len() >= ROWS_WHOLE * aligned.len() {
+        return Ok(aligned
+            .iter()
+            .flat_map(|batch| parts(batch, most))
+            .collect());
+    }
+    let sources: Vec<&RecordBatch> = aligned.iter().collect();
+    order
+        .chunks(most)
+        .map(|places| {
+            interleave::interleave_record_batch(&sources, places).map_err(|error| {
+                Error::internal("cannot sort the rows of a segment").with_source(error)
+            })
+        })
+        .collect()
+}
+
+/// Slices a batch into parts of `most` rows, without copying.
+fn parts(batch: &RecordBatch, most: usize) -> impl Iterator<Item = RecordBatch> {
+    let starts = (0..batch.num_rows()).step_by(most);
+    starts.map(move |start| batch.slice(start, most.min(batch.num_rows() - start)))
+}

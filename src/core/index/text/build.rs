@@ -1,0 +1,172 @@
+//! Text index builder. Uses about the size of the posting lists plus 60 bytes per distinct token.
+
+use arrow_array::RecordBatch;
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::list::{put_list, put_varints};
+use super::{TextIndex, TextSection};
+use crate::error::{Error, Result};
+use crate::index::build::Chunks;
+use crate::index::cursor::{Reader, put_varint};
+use crate::index::dictionary::DictionaryWriter;
+use crate::index::postings::ListForm;
+use crate::rows::ScalarColumn;
+use crate::types::{AttrId, RowMap};
+
+/// A newly built text index: its directory and its sections, to be written consecutively.
+#[derive(Debug, Clone)]
+pub struct TextDraft {
+    /// The sections and their bytes, in directory order.
+    pub sections: Vec<(TextSection, Vec<u8>)>,
+    /// The directory.
+    pub index: TextIndex,
+    /// The sum of each row's token hashes, for verifying the posting lists.
+    pub sums: Vec<u64>,
+}
+
+/// A token's postings, buffered as varints and decoded once at the end.
+#[derive(Debug, Default)]
+struct PostingsBuffer {
+    bytes: Vec<u8>,
+    n_rows: u32,
+    /// The current row and its term frequency so far.
+    row: u32,
+    count: u32,
+}
+
+impl PostingsBuffer {
+    fn add(&mut self, row: u32) {
+        if self.count > 0 && self.row == row {
+            self.count += 1;
+            return;
+        }
+        self.close();
+        (self.row, self.count) = (row, 1);
+    }
+
+    fn close(&mut self) {
+        if self.count > 0 {
+            put_varint(&mut self.bytes, u64::from(self.row));
+            put_varint(&mut self.bytes, u64::from(self.count));
+            self.n_rows += 1;
+        }
+        self.count = 0;
+    }
+
+    fn take(&mut self, rows: &mut Vec<u32>, counts: &mut Vec<u32>) -> Result<()> {
+        self.close();
+        rows.clear();
+        counts.clear();
+        let mut reader = Reader::new("rows of a token", &self.bytes);
+        for _ in 0..self.n_rows {
+            // Both were u32.
+            rows.push(reader.varint()? as u32);
+            counts.push(reader.varint()? as u32);
+        }
+        Ok(())
+    }
+}
+
+/// Builds the text index of an attribute over `chunks`, with sections starting at file offset `start`. `cut` is the tokenizer.
+///
+/// Errors: `Internal` if the row or token count overflows `u32`.
+pub fn build_text(
+    chunks: &[RecordBatch],
+    attr: AttrId,
+    start: u64,
+    mut cut: impl FnMut(&str, &mut dyn FnMut(&str)),
+) -> Result<TextDraft> {
+    let columns = Chunks::of(chunks, attr);
+    let too_many = || Error::internal("too many rows or tokens for a text index");
+    let n_rows = u32::try_from(columns.n_rows).map_err(|_| too_many())?;
+    // Maps each token to its id and hash.
+    let mut numbers: RowMap<Box<str>, (u32, u64)> = RowMap::default();
+    let mut gathered: Vec<PostingsBuffer> = Vec::new();
+    let mut lengths: Vec<u32> = Vec::with_capacity(columns.n_rows);
+    let mut sums: Vec<u64> = Vec::with_capacity(columns.n_rows);
+    columns.each_row(|row, column, slots| {
+        let (mut length, mut sum) = (0_u32, 0_u64);
+        let mut add = |token: &str| {
+            length = length.saturating_add(1);
+            let (number, hash) = match numbers.get(token) {
+                Some(known) => *known,
+                None => {
+                    let next = (gathered.len() as u32, xxh3_64(token.as_bytes()));
+                    numbers.insert(token.into(), next);
+                    gathered.push(PostingsBuffer::default());
+                    next
+                }
+            };
+            sum = sum.wrapping_add(hash);
+            if let Some(gathered) = gathered.get_mut(number as usize) {
+                gathered.add(row as u32);
+            }
+        };
+        if let Some(ScalarColumn::String(texts)) = column {
+            for slot in slots {
+                cut(texts.value(slot), &mut add);
+            }
+        }
+        lengths.push(length);
+        sums.push(sum);
+        Ok(())
+    })?;
+    u32::try_from(gathered.len()).map_err(|_| too_many())?;
+    let mut tokens: Vec<(Box<str>, (u32, u64))> = numbers.into_iter().collect();
+    tokens.sort_unstable();
+    let mut writer = DictionaryWriter::default();
+    let length = |row: u32| lengths.get(row as usize).copied().unwrap_or(0);
+    let (mut rows, mut counts) = (Vec::new(), Vec::new());
+    for (token, (number, _)) in tokens {
+        if let Some(gathered) = gathered.get_mut(number as usize) {
+            gathered.take(&mut rows, &mut counts)?;
+            gathered.bytes = Vec::new();
+        }
+        writer.push_list(token.as_bytes(), rows.len(), |out, is_inline| {
+            match is_inline {
+                true => put_varints(out, None, &rows, &counts),
+                false => put_list(out, &rows, &counts, length),
+            }
+            Ok(ListForm::Varints)
+        })?;
+    }
+    let mut middle = start;
+    let (entries, lists, dictionary) = writer.finish(|entries, lists| {
+        middle = start + entries + lists;
+        (start + lists..middle, start..start + lists)
+    });
+    let texts = lengths.iter().filter(|length| **length > 0).count();
+    let tokens = lengths.iter().map(|length| u64::from(*length)).sum();
+    let (width, lengths) = put_lengths(&lengths);
+    let index = TextIndex {
+        n_rows,
+        texts: texts as u32,
+        tokens,
+        width,
+        lengths: middle..middle + lengths.len() as u64,
+        dictionary,
+    };
+    Ok(TextDraft {
+        sections: vec![
+            (TextSection::Lists, lists),
+            (TextSection::Dictionary, entries),
+            (TextSection::Lengths, lengths),
+        ],
+        index,
+        sums,
+    })
+}
+
+/// Encodes field lengths in the narrowest width that fits the largest.
+fn put_lengths(lengths: &[u32]) -> (u8, Vec<u8>) {
+    let width = match lengths.iter().copied().max().unwrap_or(0) {
+        0..=0xff => 1,
+        0x100..=0xffff => 2,
+        _ => 4,
+    };
+    let bytes = lengths.iter().flat_map(|length| {
+        let bytes = length.to_le_bytes().into_iter();
+        bytes.take(usize::from(width))
+    });
+    (width, bytes.collect())
+}

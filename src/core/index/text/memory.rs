@@ -1,0 +1,64 @@
+//! An in-memory text index for the tail and for segments that have no stored one yet.
+
+use std::ops::Range;
+
+use arrow_array::RecordBatch;
+use bytes::Bytes;
+
+use super::{Postings, TextIndex, build_text};
+use crate::error::{Error, Result};
+use crate::types::AttrId;
+
+/// A text index in memory.
+#[derive(Debug, Clone)]
+pub struct TextInMemory {
+    index: TextIndex,
+    sections: Bytes,
+}
+
+impl TextInMemory {
+    /// Builds the index with [`build_text`].
+    pub fn of(
+        chunks: &[RecordBatch],
+        attr: AttrId,
+        cut: impl FnMut(&str, &mut dyn FnMut(&str)),
+    ) -> Result<Self> {
+        let draft = build_text(chunks, attr, 0, cut)?;
+        let sections: Vec<u8> = draft
+            .sections
+            .into_iter()
+            .flat_map(|(_, bytes)| bytes)
+            .collect();
+        Ok(Self {
+            index: draft.index,
+            sections: sections.into(),
+        })
+    }
+
+    /// Returns the postings of the sorted `tokens` and of `prefix`. Errors: `Internal`, as the bytes never left memory.
+    pub fn postings(&self, tokens: &[Box<str>], prefix: Option<&str>) -> Result<Postings> {
+        let part = |range: Range<u64>| {
+            // In-memory offsets fit in usize.
+            let bytes = self
+                .sections
+                .slice(range.start as usize..range.end as usize);
+            (range, bytes)
+        };
+        let parts = |ranges: Vec<Range<u64>>| ranges.into_iter().map(part).collect::<Vec<_>>();
+        let blocks = parts(self.index.blocks(tokens, prefix));
+        let search = || {
+            let found = self.index.find(tokens, prefix, &blocks)?;
+            let lists = parts(found.lists());
+            let (_, lengths) = part(self.index.lengths());
+            Postings::open(&self.index, found, &lists, lengths)
+        };
+        search().map_err(|error| {
+            Error::internal("cannot read an in-memory text index").with_source(error)
+        })
+    }
+
+    /// Memory usage in bytes.
+    pub fn memory_bytes(&self) -> u64 {
+        (self.sections.len() + self.index.memory_bytes()) as u64
+    }
+}

@@ -1,0 +1,36 @@
+//! The commit protocol and its visibility rules, as pure functions.
+//!
+//! Owns: log entries, the state they produce, the append, advance and probe state machines, the tail.
+//! Must not know: IO, clocks, byte formats. The server, the simulator and the model run this same code. Read `state.rs`
+//! first, then `append.rs`.
+
+pub mod advance;
+pub mod append;
+pub mod chain;
+pub mod entry;
+mod id_index;
+pub mod indexing;
+pub mod invariant;
+pub mod merge;
+pub mod naming;
+pub mod pick;
+pub mod probe;
+pub mod segment;
+pub mod settings;
+pub mod state;
+pub mod tail;
+#[cfg(test)]
+mod tests;
+pub mod truncate;
+mod weight;
+
+pub use advance::{Advance, AdvanceEvent, AdvanceStep};
+pub use append::{Append, AppendEvent, AppendStep};
+pub use chain::Link;
+pub use entry::{Entry, SlotHeader};
+pub use merge::MergeInput;
+pub use pick::{Job, Policy};
+pub use probe::{Probe, ProbeEvent, ProbeStep};
+pub use segment::{BitmapLocation, DeletionUpdate, Deletions, IndexUpdate, Segment, SegmentId};
+pub use state::{Anchor, ApplyOutcome, Rotation, State};
+pub use tail::{Chunk, Tail, TailLookup, TailView, TouchedIds};

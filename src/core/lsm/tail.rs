@@ -1,0 +1,520 @@
+//! The tail (memtable): committed rows not yet flushed to a segment, held in memory and searched by every query.
+//!
+//! Rows are stored in immutable chunks. A commit adds a small chunk; neighbours are merged while the left one is small
+//! and no larger than the right one, so a row is copied O(log n) times and chunks stay few. Each row carries the sequence
+//! that inserted it (`born`) and, once superseded, the one that deleted it (`dead`): a view at sequence s sees the rows
+//! with born <= s < dead. A view's chunks change only through later deletes, which it does not see, so readers take no
+//! lock.
+//!
+//! An id written or deleted in the tail shadows any row it has in a segment, so the tail records these ids in log order.
+//!
+//! Memory accounting covers the rows and all per-row overhead: both sequences, the id index and the list of touched ids
+//! (`weight.rs`).
+
+use std::any::Any;
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use arrow_array::{Array, ArrayRef, RecordBatch};
+use parking_lot::{Mutex, RwLock};
+
+use super::id_index::{IdIndex, IdLocation};
+use super::weight;
+use crate::error::{Error, Result};
+use crate::rows;
+use crate::types::{Analysis, AttrId, DocId, IdRef, NamespaceSchema, WalSeq, limits};
+
+/// Chunks with at least this many rows are not merged: scans gain nothing from larger ones, and large commits avoid a copy.
+const CHUNK_ROWS_ENOUGH: usize = limits::CHUNK_ROWS_MAX / 8;
+
+/// The `dead` value of a live row.
+const ALIVE: u64 = u64::MAX;
+
+/// A run of tail rows, in commit order.
+#[derive(Debug)]
+pub struct Chunk {
+    first_ordinal: u64,
+    rows: RecordBatch,
+    born: InsertSeqs,
+    /// The delete sequence of each row; allocated on the first delete.
+    dead: OnceLock<Box<[AtomicU64]>>,
+    derived: TextIndexCache,
+}
+
+/// The insert sequences of a chunk's rows.
+#[derive(Debug)]
+enum InsertSeqs {
+    /// All rows come from the same entry.
+    Uniform(u64),
+    PerRow(Box<[u64]>),
+}
+
+/// Text indexes of a chunk, built lazily by readers.
+#[derive(Default)]
+struct TextIndexCache {
+    made: Mutex<BTreeMap<(AttrId, Analysis), Arc<dyn Any + Send + Sync>>>,
+    /// Total size of the indexes.
+    bytes: AtomicU64,
+}
+
+impl fmt::Debug for TextIndexCache {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("TextIndexCache").finish_non_exhaustive()
+    }
+}
+
+impl Chunk {
+    fn new(first_ordinal: u64, rows: RecordBatch, born: WalSeq) -> Self {
+        Self {
+            first_ordinal,
+            rows,
+            born: InsertSeqs::Uniform(born.0),
+            dead: OnceLock::new(),
+            derived: TextIndexCache::default(),
+        }
+    }
+
+    /// The documents, in the layout of the schema when they were written.
+    pub fn rows(&self) -> &RecordBatch {
+        &self.rows
+    }
+
+    /// Number of rows, including deleted ones.
+    pub fn len(&self) -> usize {
+        self.rows.num_rows()
+    }
+
+    /// Whether the chunk has no rows; never true in a tail.
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// Returns the text index for an attribute and analysis; the first caller builds it while others block. The index is
+    /// dropped with the chunk, and the size that `make` reports counts as tail memory. Errors: those of `make`.
+    pub fn derived<T: Any + Send + Sync>(
+        &self,
+        of: (AttrId, Analysis),
+        make: impl FnOnce() -> Result<(T, u64)>,
+    ) -> Result<Arc<T>> {
+        let mut all = self.derived.made.lock();
+        let known = all.get(&of).map(Arc::clone);
+        if let Some(known) = known.and_then(|known| known.downcast::<T>().ok()) {
+            return Ok(known);
+        }
+        let (made, bytes) = make()?;
+        let made = Arc::new(made);
+        self.derived.bytes.fetch_add(bytes, Ordering::Relaxed);
+        all.insert(of, Arc::clone(&made) as Arc<dyn Any + Send + Sync>);
+        Ok(made)
+    }
+
+    fn memory_bytes(&self) -> u64 {
+        let born = match &self.born {
+            InsertSeqs::Uniform(_) => 0,
+            InsertSeqs::PerRow(each) => size_of_val::<[u64]>(each),
+        };
+        let dead = self.dead.get().map_or(0, |_| self.dead_bytes());
+        (rows::memory_bytes(&self.rows) + born + dead + size_of::<Self>()) as u64
+    }
+
+    /// Size of the `dead` array.
+    fn dead_bytes(&self) -> usize {
+        self.len() * size_of::<AtomicU64>()
+    }
+
+    fn born_at(&self, row: usize) -> u64 {
+        match &self.born {
+            InsertSeqs::Uniform(seq) => *seq,
+            InsertSeqs::PerRow(each) => each[row],
+        }
+    }
+
+    fn dead_at(&self, row: usize) -> u64 {
+        let dead = self.dead.get();
+        dead.map_or(ALIVE, |dead| dead[row].load(Ordering::Acquire))
+    }
+
+    /// Whether a view at `seq` sees the row.
+    pub fn is_visible(&self, row: usize, seq: WalSeq) -> bool {
+        row < self.len() && self.born_at(row) <= seq.0 && self.dead_at(row) > seq.0
+    }
+
+    /// Whether a view at `seq` is guaranteed to see all rows.
+    pub fn is_all_visible(&self, seq: WalSeq) -> bool {
+        // Rows are ordered by insert sequence.
+        let born = self
+            .len()
+            .checked_sub(1)
+            .map_or(0, |last| self.born_at(last));
+        self.dead.get().is_none() && born <= seq.0
+    }
+
+    /// The rows that a view at `seq` sees.
+    fn visible_rows(&self, seq: WalSeq) -> Vec<u32> {
+        let rows = (0..self.len()).filter(|row| self.is_visible(*row, seq));
+        rows.map(|row| row as u32).collect()
+    }
+
+    /// The live rows inserted after `seq`, as a chunk starting at `first_ordinal`; `None` if there are none.
+    fn born_after(&self, seq: WalSeq, first_ordinal: u64) -> Result<Option<Self>> {
+        let later = |row: &u32| {
+            let row = *row as usize;
+            self.born_at(row) > seq.0 && self.dead_at(row) == ALIVE
+        };
+        let rows: Vec<u32> = (0..self.len() as u32).filter(later).collect();
+        if rows.is_empty() {
+            return Ok(None);
+        }
+        // Copy, because a slice would keep the whole batch alive.
+        let is_whole = rows.len() == self.len();
+        let batch = match is_whole {
+            true => self.rows.clone(),
+            false => rows::take_rows(&self.rows, &rows)?,
+        };
+        Ok(Some(Self {
+            first_ordinal,
+            rows: batch,
+            born: InsertSeqs::PerRow(rows.iter().map(|row| self.born_at(*row as usize)).collect()),
+            dead: OnceLock::new(),
+            derived: TextIndexCache::default(),
+        }))
+    }
+
+    fn merge(left: &Self, right: &Self, schema: &NamespaceSchema) -> Result<Self> {
+        let rows = rows::concat(&[left.rows.clone(), right.rows.clone()], schema)?;
+        let both = || [left, right].into_iter();
+        let each = || both().flat_map(|chunk| (0..chunk.len()).map(move |row| (chunk, row)));
+        let has_dead = both().any(|chunk| chunk.dead.get().is_some());
+        let died = |(chunk, row): (&Self, usize)| AtomicU64::new(chunk.dead_at(row));
+        Ok(Self {
+            first_ordinal: left.first_ordinal,
+            rows,
+            born: InsertSeqs::PerRow(each().map(|(chunk, row)| chunk.born_at(row)).collect()),
+            dead: match has_dead {
+                true => OnceLock::from(each().map(died).collect::<Box<[_]>>()),
+                false => OnceLock::new(),
+            },
+            derived: TextIndexCache::default(),
+        })
+    }
+}
+
+/// Ids written or deleted in the tail, in log order. Appended to while views share it.
+#[derive(Debug, Default)]
+pub struct TouchedIds(RwLock<Vec<(WalSeq, ArrayRef)>>);
+
+impl TouchedIds {
+    /// Returns the sequence and id column of the entries with `after < seq <= up_to`.
+    pub fn between(&self, after: WalSeq, up_to: WalSeq) -> Vec<(WalSeq, ArrayRef)> {
+        let all = self.0.read();
+        let from = all.partition_point(|(seq, _)| *seq <= after);
+        let to = all.partition_point(|(seq, _)| *seq <= up_to);
+        all.get(from..to).unwrap_or_default().to_vec()
+    }
+
+    fn is_empty(&self) -> bool {
+        self.0.read().is_empty()
+    }
+
+    /// Records ids and returns their memory usage.
+    fn push(&self, seq: WalSeq, ids: &ArrayRef) -> Result<u64> {
+        let ids = rows::detached(ids)?;
+        let bytes = weight::ids(&ids);
+        self.0.write().push((seq, ids));
+        Ok(bytes)
+    }
+}
+
+/// The result of looking up an id in the tail.
+#[derive(Debug, Clone)]
+pub enum TailLookup {
+    /// The current document, as a one-row batch.
+    Document(RecordBatch),
+    /// A tombstone.
+    Deleted,
+    /// Not in the tail; a segment may have the id.
+    Unknown,
+}
+
+/// A reader's view of the tail: chunks and totals at one sequence.
+#[derive(Debug, Clone, Default)]
+pub struct TailView {
+    /// The view's sequence.
+    pub seq: WalSeq,
+    /// All chunks, in commit order.
+    pub chunks: Arc<[Arc<Chunk>]>,
+    /// Live rows.
+    pub live_rows: u64,
+    /// Logical bytes of the live rows.
+    pub live_bytes: u64,
+    /// Memory usage in bytes.
+    pub memory_bytes: u64,
+    /// Ids touched after the last flush.
+    pub touched: Arc<TouchedIds>,
+}
+
+impl TailView {
+    /// Whether entries after the last flush touched any document.
+    pub fn is_touched(&self) -> bool {
+        !self.touched.is_empty()
+    }
+
+    /// The visible rows in commit order, each with the sequence that wrote it ([`AttrId::SEQ`]).
+    /// Errors: `Internal` if they cannot be copied.
+    pub fn visible(&self) -> Result<Vec<RecordBatch>> {
+        let chunks = self.chunks.iter().map(|chunk| {
+            let rows = chunk.visible_rows(self.seq);
+            let batch = match rows.len() {
+                0 => return Ok(None),
+                n if n == chunk.len() => chunk.rows.clone(),
+                _ => rows::take_rows(&chunk.rows, &rows)?,
+            };
+            let seqs = rows.iter().map(|row| chunk.born_at(*row as usize));
+            rows::with_seqs(&batch, seqs.collect()).map(Some)
+        });
+        chunks.filter_map(Result::transpose).collect()
+    }
+}
+
+/// The writer's side of the tail: the chunks and the id index.
+#[derive(Debug, Default)]
+pub struct Tail {
+    chunks: Vec<Arc<Chunk>>,
+    places: IdIndex,
+    touched: Arc<TouchedIds>,
+    live_rows: u64,
+    next_ordinal: u64,
+    live_bytes: u64,
+    chunk_bytes: u64,
+    touched_bytes: u64,
+}
+
+impl Tail {
+    /// Applies the rows of the write entry at `seq`; `schema` is the one after it.
+    ///
+    /// Errors: `Corrupted` if the rows do not match the schema; the tail must then be discarded.
+    pub fn apply(
+        &mut self,
+        seq: WalSeq,
+        upserts: Option<&RecordBatch>,
+        deletes: Option<&ArrayRef>,
+        schema: &NamespaceSchema,
+    ) -> Result<()> {
+        if let Some(ids) = deletes {
+            self.touched_bytes += self.touched.push(seq, ids)?;
+            for row in 0..ids.len() {
+                let (chunks, id) = (&self.chunks, rows::id_ref_at(ids, row));
+                let before = self.places.put_gone(id, seq, |row| has_id(chunks, row, id));
+                self.supersede(before, seq);
+            }
+        }
+        let Some(batch) = upserts else { return Ok(()) };
+        let mut start = 0;
+        while start < batch.num_rows() {
+            let n = (batch.num_rows() - start).min(limits::CHUNK_ROWS_MAX);
+            self.push(seq, rows::align(&batch.slice(start, n), schema)?)?;
+            start += n;
+        }
+        self.merge_small(schema)
+    }
+
+    fn push(&mut self, seq: WalSeq, batch: RecordBatch) -> Result<()> {
+        let first_ordinal = self.next_ordinal;
+        self.next_ordinal += batch.num_rows() as u64;
+        self.live_bytes += rows::logical_bytes(&batch);
+        self.live_rows += batch.num_rows() as u64;
+        let ids = Arc::clone(rows::id_column(&batch));
+        self.touched_bytes += self.touched.push(seq, &ids)?;
+        let chunk = Chunk::new(first_ordinal, batch, seq);
+        self.chunk_bytes += chunk.memory_bytes();
+        self.chunks.push(Arc::new(chunk));
+        for row in 0..ids.len() {
+            let before = self.place(&ids, row, first_ordinal);
+            self.supersede(before, seq);
+        }
+        Ok(())
+    }
+
+    /// Adds a chunk's row to the id index and returns the id's previous ordinal.
+    fn place(&mut self, ids: &ArrayRef, row: usize, first_ordinal: u64) -> Option<u64> {
+        let (chunks, id) = (&self.chunks, rows::id_ref_at(ids, row));
+        let ordinal = first_ordinal + row as u64;
+        self.places
+            .put_row(id, ordinal, |row| has_id(chunks, row, id))
+    }
+
+    fn supersede(&mut self, before: Option<u64>, seq: WalSeq) {
+        let Some((chunk, row)) = before.and_then(|ordinal| locate(&self.chunks, ordinal)) else {
+            return;
+        };
+        let bytes = rows::row_bytes(&chunk.rows, row);
+        if chunk.dead.get().is_none() {
+            self.chunk_bytes += chunk.dead_bytes() as u64;
+        }
+        let all_live = || (0..chunk.len()).map(|_| AtomicU64::new(ALIVE)).collect();
+        chunk.dead.get_or_init(all_live)[row].store(seq.0, Ordering::Release);
+        self.live_bytes = self.live_bytes.saturating_sub(bytes);
+        self.live_rows = self.live_rows.saturating_sub(1);
+    }
+
+    /// Releases the flushed entries, up to `up_to`. Existing views are unaffected.
+    ///
+    /// Errors: `Internal` if rows cannot be copied; the tail must then be discarded.
+    pub fn forget(&mut self, up_to: WalSeq, schema: &NamespaceSchema) -> Result<()> {
+        let old = std::mem::take(self);
+        let rest = old.touched.between(up_to, WalSeq(u64::MAX));
+        self.touched_bytes = rest.iter().map(|(_, ids)| weight::ids(ids)).sum();
+        self.touched = Arc::new(TouchedIds(RwLock::new(rest)));
+        self.places = old.places;
+        self.places.forget(up_to);
+        for chunk in &old.chunks {
+            if let Some(chunk) = chunk.born_after(up_to, self.next_ordinal)? {
+                self.adopt_chunk(chunk);
+                self.merge_small(schema)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn adopt_chunk(&mut self, chunk: Chunk) {
+        self.next_ordinal += chunk.len() as u64;
+        self.chunk_bytes += chunk.memory_bytes();
+        self.live_rows += chunk.len() as u64;
+        self.live_bytes += rows::logical_bytes(&chunk.rows);
+        let (ids, first_ordinal) = (
+            Arc::clone(rows::id_column(&chunk.rows)),
+            chunk.first_ordinal,
+        );
+        self.chunks.push(Arc::new(chunk));
+        for row in 0..ids.len() {
+            self.place(&ids, row, first_ordinal);
+        }
+    }
+
+    fn merge_small(&mut self, schema: &NamespaceSchema) -> Result<()> {
+        while let [.., left, right] = self.chunks.as_slice() {
+            let fits = left.len() + right.len() <= limits::CHUNK_ROWS_MAX;
+            if left.len() > right.len() || left.len() >= CHUNK_ROWS_ENOUGH || !fits {
+                break;
+            }
+            let merged = Chunk::merge(left, right, schema)?;
+            let before = left.memory_bytes() + right.memory_bytes();
+            self.chunk_bytes = (self.chunk_bytes + merged.memory_bytes()).saturating_sub(before);
+            self.chunks.truncate(self.chunks.len() - 2);
+            self.chunks.push(Arc::new(merged));
+        }
+        Ok(())
+    }
+
+    /// Looks up an id.
+    ///
+    /// Errors: `Internal` if the row cannot be copied.
+    pub fn get(&self, id: &DocId) -> Result<TailLookup> {
+        let id = id.as_id_ref();
+        let place = self.places.find(id, |row| has_id(&self.chunks, row, id));
+        match place {
+            None => Ok(TailLookup::Unknown),
+            Some(IdLocation::Gone(_)) => Ok(TailLookup::Deleted),
+            Some(IdLocation::Row(ordinal)) => match locate(&self.chunks, ordinal) {
+                Some((chunk, row)) => {
+                    rows::take_rows(&chunk.rows, &[row as u32]).map(TailLookup::Document)
+                }
+                None => Err(Error::internal("a row of the tail is not in its chunk")),
+            },
+        }
+    }
+
+    /// Creates a view at `seq`, which must be the newest sequence applied.
+    pub fn view(&self, seq: WalSeq) -> TailView {
+        TailView {
+            seq,
+            chunks: self.chunks.clone().into(),
+            live_rows: self.live_rows,
+            live_bytes: self.live_bytes,
+            memory_bytes: self.memory_bytes(),
+            touched: Arc::clone(&self.touched),
+        }
+    }
+
+    /// Whether entries after the last flush touched any document.
+    pub fn is_touched(&self) -> bool {
+        !self.touched.is_empty()
+    }
+
+    /// Memory usage in bytes: rows, per-row overhead, text indexes and the id index.
+    pub fn memory_bytes(&self) -> u64 {
+        let derived = |chunk: &Arc<Chunk>| chunk.derived.bytes.load(Ordering::Relaxed);
+        let derived: u64 = self.chunks.iter().map(derived).sum();
+        self.chunk_bytes + derived + self.touched_bytes + self.places.memory_bytes()
+    }
+}
+
+/// Resolves an ordinal to its chunk and the row within it.
+fn locate(chunks: &[Arc<Chunk>], ordinal: u64) -> Option<(&Arc<Chunk>, usize)> {
+    let after = chunks.partition_point(|chunk| chunk.first_ordinal <= ordinal);
+    let chunk = chunks.get(after.checked_sub(1)?)?;
+    let row = usize::try_from(ordinal - chunk.first_ordinal).ok()?;
+    (row < chunk.len()).then_some((chunk, row))
+}
+
+fn has_id(chunks: &[Arc<Chunk>], ordinal: u64, id: IdRef<'_>) -> bool {
+    locate(chunks, ordinal)
+        .is_some_and(|(chunk, row)| rows::id_ref_at(rows::id_column(&chunk.rows), row) == id)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::rows::RowsBuilder;
+    use crate::types::IdKind;
+
+    fn schema() -> NamespaceSchema {
+        NamespaceSchema {
+            id_kind: Some(IdKind::String),
+            ..NamespaceSchema::default()
+        }
+    }
+
+    fn id(n: u64) -> DocId {
+        DocId::String(format!("a document of the name {n}").into())
+    }
+
+    /// Recomputes the memory usage from scratch.
+    fn walked(tail: &Tail) -> u64 {
+        let chunks = tail.chunks.iter().map(|chunk| chunk.memory_bytes());
+        let touched = tail.touched.between(WalSeq(0), WalSeq(u64::MAX));
+        let touched = touched.iter().map(|(_, ids)| weight::ids(ids));
+        chunks.sum::<u64>() + touched.sum::<u64>() + tail.places.memory_bytes()
+    }
+
+    #[test]
+    fn memory_of_a_tail_is_that_of_all_it_holds_whatever_was_done_to_it() {
+        let (schema, mut tail) = (schema(), Tail::default());
+        for seq in 1..=300_u64 {
+            let some = (0..1 + seq % 7).map(|n| (seq * 31 + n * 7) % 2_000);
+            if seq % 5 == 0 {
+                let gone: Vec<DocId> = some.map(id).collect();
+                let gone = rows::id_array(IdKind::String, &gone).expect("ids");
+                let applied = tail.apply(WalSeq(seq), None, Some(&gone), &schema);
+                applied.expect("applied");
+            } else {
+                let mut builder = RowsBuilder::new(&schema, 8);
+                some.for_each(|n| builder.end_row(id(n)));
+                let rows = builder.finish().expect("rows").1;
+                let applied = tail.apply(WalSeq(seq), Some(&rows), None, &schema);
+                applied.expect("applied");
+            }
+            if seq % 97 == 0 {
+                tail.forget(WalSeq(seq - 20), &schema).expect("forgotten");
+            }
+            assert_eq!(tail.memory_bytes(), walked(&tail), "after {seq}");
+        }
+        // Each id is stored in its chunk and in the touched list, and has an entry in the id index.
+        let least = tail.live_rows * (2 * 24 + 16);
+        assert!(tail.memory_bytes() > least, "{}", tail.memory_bytes());
+        tail.forget(WalSeq(300), &schema).expect("forgotten");
+        assert_eq!(tail.memory_bytes(), 0);
+    }
+}

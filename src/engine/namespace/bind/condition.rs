@@ -1,0 +1,80 @@
+//! Write conditions: bound to a schema and evaluated per document.
+
+use std::sync::Arc;
+
+use arrow_array::RecordBatch;
+
+use crate::error::{Error, Result};
+use crate::filter::{self, BoundFilter};
+use crate::types::NamespaceSchema;
+use crate::types::condition::{Condition, Template};
+use crate::types::document::{Document, RawValue};
+
+/// A condition whose names and values are typed, except for values taken from the new documents.
+#[derive(Debug, Clone)]
+pub enum BoundCondition {
+    /// The same for every document.
+    Fixed(BoundFilter),
+    /// Rebound for each new document.
+    Referring(Arc<dyn Template>),
+}
+
+/// Binds a condition. `first` is a new document to validate it with; a delete has none.
+///
+/// Errors: as `filter::bind`; `InvalidRequest` for a reference to an attribute that is not in the schema.
+pub(super) fn bind(
+    condition: &Condition,
+    schema: &NamespaceSchema,
+    first: Option<&Document>,
+) -> Result<BoundCondition> {
+    match condition {
+        Condition::Fixed(filter) => filter::bind(filter, schema).map(BoundCondition::Fixed),
+        Condition::Referring(template) => {
+            let unknown = |name: &&String| *name != "id" && schema.get(name).is_none();
+            if let Some(name) = template.references().iter().find(unknown) {
+                return Err(Error::invalid(format!(
+                    "`$ref_new`: attribute `{name}` not found"
+                )));
+            }
+            filter_for(&**template, first, schema)?;
+            Ok(BoundCondition::Referring(Arc::clone(template)))
+        }
+    }
+}
+
+impl BoundCondition {
+    /// Whether the condition holds for `current`, a one-row batch. `new` is the incoming document, `None` for a delete. Errors:
+    /// from binding, if a value of `new` has the wrong type for its comparison.
+    pub fn holds(
+        &self,
+        current: &RecordBatch,
+        new: Option<&Document>,
+        schema: &NamespaceSchema,
+    ) -> Result<bool> {
+        let holds = |filter: &BoundFilter| filter::eval(filter, current).contains(0);
+        match self {
+            Self::Fixed(filter) => Ok(holds(filter)),
+            Self::Referring(template) => Ok(holds(&filter_for(&**template, new, schema)?)),
+        }
+    }
+}
+
+fn filter_for(
+    template: &dyn Template,
+    new: Option<&Document>,
+    schema: &NamespaceSchema,
+) -> Result<BoundFilter> {
+    let value = |name: &str| {
+        let Some(document) = new else {
+            return RawValue::Null;
+        };
+        if name == "id" {
+            return document.id.clone();
+        }
+        let mut attributes = document.attributes.iter();
+        attributes
+            .find(|(attribute, _)| **attribute == *name)
+            .map_or(RawValue::Null, |(_, value)| value.clone())
+    };
+    filter::bind(&template.filter(&value)?, schema)
+}

@@ -1,0 +1,278 @@
+//! Binds writes: validates ids, extends the schema, and converts values into one batch of rows.
+//!
+//! Must not know: stored data, sequences, JSON. Read `schema.rs` first, then `rows.rs`.
+
+mod condition;
+mod infer;
+mod rows;
+mod schema;
+
+use arrow_array::RecordBatch;
+
+pub use condition::BoundCondition;
+pub use schema::{bind_schema, lists_to_cast};
+
+use crate::error::{Error, Fact, Result};
+use crate::filter::{self, BoundFilter};
+use crate::rows::{Cast, PatchedAttribute, raw};
+use crate::types::condition::Condition;
+use crate::types::document::{Document, RawValue, WriteBatch};
+use crate::types::{AttrId, DocId, IdKind, NamespaceSchema, RowSet};
+
+/// A write that is fully validated against its resulting schema.
+#[derive(Debug, Clone)]
+pub struct BoundWrite {
+    /// The schema after the write.
+    pub schema: NamespaceSchema,
+    /// Whether the write changes the schema.
+    pub schema_changed: bool,
+    /// The ids of the upserts, in order.
+    pub ids: Vec<DocId>,
+    /// The upserted rows, in the layout of `schema`.
+    pub rows: RecordBatch,
+    /// The patches by id.
+    pub patches: BoundPatches,
+    /// The ids to delete, in order.
+    pub deletes: Vec<DocId>,
+    /// The filter of documents to delete.
+    pub delete_filter: Option<BoundFilter>,
+    /// The filter of documents to patch, and the patch to apply.
+    pub patch_filter: Option<(BoundFilter, BoundPatches)>,
+    /// List attributes to cast to vectors in the patched documents.
+    pub casts: Vec<Cast>,
+    /// The condition on upserts.
+    pub upsert_condition: Option<BoundCondition>,
+    /// The condition on patches by id.
+    pub patch_condition: Option<BoundCondition>,
+    /// The condition on deletes by id.
+    pub delete_condition: Option<BoundCondition>,
+    /// Logical bytes of `rows`.
+    pub bytes: u64,
+}
+
+/// Typed patches.
+#[derive(Debug, Clone)]
+pub struct BoundPatches {
+    /// The ids, in order; a single placeholder for a patch by filter.
+    pub ids: Vec<DocId>,
+    /// A row per patch, in the schema's layout except for the id type. Attributes that a patch omits are also null.
+    pub rows: RecordBatch,
+    /// The attributes that each patch sets.
+    pub given: Vec<PatchedAttribute>,
+}
+
+/// Binds a write to the schema of its namespace. On error, no part of the write may be applied.
+///
+/// Errors: `InvalidRequest` for everything the schema or a limit forbids; messages name the attribute,
+/// what was expected and found, and the row by index and id.
+pub fn bind(current: &NamespaceSchema, write: &WriteBatch) -> Result<BoundWrite> {
+    check_parts(write)?;
+    let mut grown = schema::declare(current, write.schema.as_ref(), write.casts_lists)?;
+    let casts = casts(current, &grown, write);
+    let ids = bind_ids(&mut grown, write)?;
+    let mut integers = infer::Integers::default();
+    infer::infer(&mut grown, UPSERT, &write.upserts, &mut integers)?;
+    let by_filter: Option<Document> = write.patch_by_filter.as_ref().map(|patch| Document {
+        id: RawValue::Null,
+        attributes: patch.attributes.clone(),
+    });
+    for (what, patches) in [
+        (PATCH, write.patches.as_slice()),
+        (PATCH_BY_FILTER, by_filter.as_slice()),
+    ] {
+        infer::infer(&mut grown, what, patches, &mut integers)?;
+        refuse_vectors(&grown, what, patches)?;
+    }
+    schema::settle(
+        current,
+        &mut grown,
+        write.schema.as_ref(),
+        write.distance_metric,
+    )?;
+    let condition = |condition: &Option<Condition>, first: Option<&Document>| {
+        let condition = condition.as_ref();
+        condition
+            .map(|condition| condition::bind(condition, &grown, first))
+            .transpose()
+    };
+    let delete_filter = write.delete_by_filter.as_ref();
+    let delete_filter = delete_filter.map(|delete| filter::bind(&delete.filter, &grown));
+    let patch_filter = match (&write.patch_by_filter, &by_filter) {
+        (Some(patch), Some(document)) => {
+            let filter = filter::bind(&patch.filter, &grown)?;
+            let documents = std::slice::from_ref(document);
+            let placeholder = vec![DocId::Uint(0)];
+            let patch = bind_patches(&grown, PATCH_BY_FILTER, documents, placeholder)?;
+            Some((filter, patch))
+        }
+        _ => None,
+    };
+    let (upserts, rows) = rows::build(&grown, &write.upserts, ids.upserts)?;
+    Ok(BoundWrite {
+        schema_changed: grown != *current,
+        ids: upserts,
+        bytes: crate::rows::logical_bytes(&rows),
+        rows,
+        patches: bind_patches(&grown, PATCH, &write.patches, ids.patches)?,
+        deletes: ids.deletes,
+        delete_filter: delete_filter.transpose()?,
+        patch_filter,
+        casts,
+        upsert_condition: condition(&write.upsert_condition, write.upserts.first())?,
+        patch_condition: condition(&write.patch_condition, write.patches.first())?,
+        delete_condition: condition(&write.delete_condition, None)?,
+        schema: grown,
+    })
+}
+
+/// Labels for a request's documents in error messages.
+const UPSERT: &str = "upsert row";
+const PATCH: &str = "patch row";
+const PATCH_BY_FILTER: &str = "`patch_by_filter` patch";
+
+/// Checks for missing or superfluous request fields, independently of the schema.
+fn check_parts(write: &WriteBatch) -> Result<()> {
+    let any = write.is_upserting() || write.is_patching() || write.is_deleting();
+    if !any && write.schema.is_none() {
+        return Err(Error::invalid(
+            "a write needs at least one of upserts, patches, deletes and schema",
+        ));
+    }
+    let patches = write.has_patches || !write.patches.is_empty();
+    let deletes = write.has_deletes || !write.deletes.is_empty();
+    for (condition, present, name, needed) in [
+        (
+            &write.upsert_condition,
+            write.is_upserting(),
+            "upsert_condition",
+            "upserts",
+        ),
+        (
+            &write.patch_condition,
+            patches,
+            "patch_condition",
+            "patches",
+        ),
+        (
+            &write.delete_condition,
+            deletes,
+            "delete_condition",
+            "deletes",
+        ),
+    ] {
+        if condition.is_some() && !present {
+            return Err(Error::invalid(format!("`{name}` needs {needed}")));
+        }
+    }
+    let declares_id = write
+        .schema
+        .as_ref()
+        .is_some_and(|spec| spec.id_kind.is_some());
+    if write.create_namespace == Some(true) && !declares_id {
+        return Err(Error::invalid(
+            "`create_namespace`: expected the type of `id` in `schema`, found none",
+        ));
+    }
+    Ok(())
+}
+
+fn casts(current: &NamespaceSchema, grown: &NamespaceSchema, write: &WriteBatch) -> Vec<Cast> {
+    let spec = write.schema.iter().filter(|_| write.casts_lists);
+    let lists = spec.flat_map(|spec| schema::lists_to_cast(current, spec));
+    let cast = |(name, from): (&str, AttrId)| {
+        Some(Cast {
+            name: name.to_owned(),
+            from,
+            to: grown.get(name)?.id,
+        })
+    };
+    lists.filter_map(cast).collect()
+}
+
+/// Rejects patches to vectors, which only an upsert can replace.
+fn refuse_vectors(schema: &NamespaceSchema, what: &str, patches: &[Document]) -> Result<()> {
+    let vectors: Vec<&str> = schema.vectors().iter().map(|(name, _)| *name).collect();
+    if vectors.is_empty() {
+        return Ok(());
+    }
+    for (row, patch) in patches.iter().enumerate() {
+        let mut names = patch.attributes.iter().map(|(name, _)| name.as_ref());
+        if let Some(name) = names.find(|name| vectors.contains(name)) {
+            let text = format!("attribute `{name}`: a vector cannot be patched");
+            return Err(infer::at(what, row, patch, &Error::invalid(text)));
+        }
+    }
+    Ok(())
+}
+
+fn bind_patches(
+    schema: &NamespaceSchema,
+    what: &'static str,
+    patches: &[Document],
+    ids: Vec<DocId>,
+) -> Result<BoundPatches> {
+    // Patch ids do not fix the namespace's id kind, so their rows use their own.
+    let own = NamespaceSchema {
+        id_kind: Some(ids.first().map_or(IdKind::Uint, DocId::kind)),
+        ..schema.clone()
+    };
+    let (ids, rows, given) = rows::build_patches(&own, what, patches, ids)?;
+    Ok(BoundPatches { ids, rows, given })
+}
+
+/// All ids of a request.
+struct Ids {
+    upserts: Vec<DocId>,
+    patches: Vec<DocId>,
+    deletes: Vec<DocId>,
+}
+
+/// Binds all ids; the first upsert of a namespace decides their kind if nothing declared it.
+fn bind_ids(schema: &mut NamespaceSchema, write: &WriteBatch) -> Result<Ids> {
+    let mut kind = schema.id_kind;
+    let mut seen = RowSet::default();
+    seen.reserve(write.upserts.len() + write.patches.len() + write.deletes.len());
+    let mut bind = |place: &str, at: usize, id: &RawValue| -> Result<DocId> {
+        let id = raw::doc_id(kind, id).map_err(|error| {
+            let message = format!("{place} {at}: {}", error.message());
+            Error::invalid(message).with_fact(Fact::Row(at))
+        })?;
+        kind = Some(id.kind());
+        if !seen.insert(id.clone()) {
+            return Err(Error::invalid(format!(
+                "{place} {at}: id `{id}` occurs twice in one request"
+            ))
+            .with_fact(Fact::Row(at)));
+        }
+        Ok(id)
+    };
+    let upserts = write
+        .upserts
+        .iter()
+        .enumerate()
+        .map(|(at, document)| bind(UPSERT, at, &document.id))
+        .collect::<Result<Vec<_>>>()?;
+    let patches = write
+        .patches
+        .iter()
+        .enumerate()
+        .map(|(at, document)| bind(PATCH, at, &document.id))
+        .collect::<Result<Vec<_>>>()?;
+    let deletes = write
+        .deletes
+        .iter()
+        .enumerate()
+        .map(|(at, id)| bind("delete", at, id))
+        .collect::<Result<Vec<_>>>()?;
+    if let Some(first) = upserts.first() {
+        schema.id_kind = Some(first.kind());
+    }
+    Ok(Ids {
+        upserts,
+        patches,
+        deletes,
+    })
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,252 @@
+//! Converts documents into one batch of rows in the layout of the extended schema.
+
+use std::collections::BTreeMap;
+
+use arrow_array::RecordBatch;
+
+use super::UPSERT;
+use super::infer::{at, mismatch, place};
+use crate::error::{Error, Fact, Result};
+use crate::rows::PatchedAttribute;
+use crate::rows::build::{ColumnBuilder, ColumnKind, RowsBuilder, push_bytes};
+use crate::rows::layout;
+use crate::rows::raw::{self, Mismatch};
+use crate::types::document::{Document, RawValue};
+use crate::types::{AttrId, AttributeType, DocId, NamespaceSchema, RowMap, Value, limits};
+
+/// The target column of an attribute: its position and the values it accepts.
+#[derive(Debug, Clone, Copy)]
+struct ColumnTarget {
+    attr: AttrId,
+    position: usize,
+    kind: AttributeType,
+    filterable: bool,
+}
+
+/// The reason a value cannot be stored.
+enum Refusal {
+    /// The value does not have the attribute's type.
+    Mismatch(Mismatch),
+    /// The value is too large, or an internal error occurred.
+    Other(Error),
+}
+
+impl From<Mismatch> for Refusal {
+    fn from(mismatch: Mismatch) -> Self {
+        Self::Mismatch(mismatch)
+    }
+}
+
+impl From<Error> for Refusal {
+    fn from(error: Error) -> Self {
+        Self::Other(error)
+    }
+}
+
+/// Builds the rows of documents whose ids are bound already and whose attributes are all in the schema.
+pub(super) fn build(
+    schema: &NamespaceSchema,
+    documents: &[Document],
+    ids: Vec<DocId>,
+) -> Result<(Vec<DocId>, RecordBatch)> {
+    build_rows(schema, UPSERT, documents, ids, None)
+}
+
+/// Like `build`, for patches: also returns the attributes that each sets, and requires no vectors.
+pub(super) fn build_patches(
+    schema: &NamespaceSchema,
+    what: &str,
+    patches: &[Document],
+    ids: Vec<DocId>,
+) -> Result<(Vec<DocId>, RecordBatch, Vec<PatchedAttribute>)> {
+    let mut given = BTreeMap::new();
+    let (ids, rows) = build_rows(schema, what, patches, ids, Some(&mut given))?;
+    let given = given.into_iter();
+    let given = given
+        .map(|(attr, rows)| PatchedAttribute { attr, rows })
+        .collect();
+    Ok((ids, rows, given))
+}
+
+/// `given` collects the rows that set each attribute; `None` for upserts.
+fn build_rows(
+    schema: &NamespaceSchema,
+    what: &str,
+    documents: &[Document],
+    ids: Vec<DocId>,
+    mut given: Option<&mut BTreeMap<AttrId, Vec<u32>>>,
+) -> Result<(Vec<DocId>, RecordBatch)> {
+    let targets: RowMap<&str, ColumnTarget> = layout::attributes_in_order(schema)
+        .into_iter()
+        .enumerate()
+        .map(|(position, (name, attribute))| {
+            let target = ColumnTarget {
+                attr: attribute.id,
+                position,
+                kind: attribute.kind,
+                filterable: attribute.filterable,
+            };
+            (name, target)
+        })
+        .collect();
+    let vectors: Vec<(&str, usize)> = schema
+        .vectors()
+        .into_iter()
+        .filter(|_| given.is_none())
+        .filter_map(|(name, _)| Some((name, targets.get(name)?.position)))
+        .collect();
+    let mut rows = RowsBuilder::new(schema, documents.len());
+    let mut scratch = Vec::new();
+    for (row, (document, id)) in documents.iter().zip(ids).enumerate() {
+        let mut bytes = id_bytes(&id);
+        for (name, value) in &document.attributes {
+            let Some(target) = targets.get(name.as_ref()) else {
+                // Only nulls name attributes that inference did not add.
+                continue;
+            };
+            let column = rows
+                .column(target.position)
+                .ok_or_else(|| Error::internal("an attribute has no column"))?;
+            if column.len() > row {
+                let error = Error::invalid(format!("attribute `{name}` occurs twice"));
+                return Err(at(what, row, document, &error));
+            }
+            if let Some(given) = &mut given {
+                given.entry(target.attr).or_default().push(row as u32);
+            }
+            bytes +=
+                push(column, *target, value, &mut scratch).map_err(|refusal| match refusal {
+                    Refusal::Mismatch(found) => mismatch(what, row, document, name, &found),
+                    Refusal::Other(error) => {
+                        let text = format!("attribute `{name}`: {}", error.message());
+                        at(
+                            what,
+                            row,
+                            document,
+                            &Error::new(error.kind(), error.code(), text),
+                        )
+                    }
+                })?;
+        }
+        for (name, position) in &vectors {
+            let missing = rows
+                .column(*position)
+                .is_none_or(|column| column.len() == row);
+            if missing {
+                let found = no_vector(targets[name].kind);
+                return Err(mismatch(what, row, document, name, &found));
+            }
+        }
+        if bytes > limits::DOCUMENT_BYTES_MAX {
+            return Err(Error::invalid(format!(
+                "{}: a document has at most {} bytes, found {bytes}",
+                place(what, row, document),
+                limits::DOCUMENT_BYTES_MAX
+            ))
+            .with_fact(Fact::Row(row)));
+        }
+        rows.end_row(id);
+    }
+    rows.finish()
+}
+
+/// Adds one cell; returns its logical bytes.
+fn push(
+    column: &mut ColumnBuilder,
+    target: ColumnTarget,
+    value: &RawValue,
+    scratch: &mut Vec<f32>,
+) -> Result<usize, Refusal> {
+    if *value == RawValue::Null {
+        if target.kind.is_vector() {
+            return Err(no_vector(target.kind).into());
+        }
+        column.push_null();
+        return Ok(0);
+    }
+    let mut bytes = 0;
+    column.push_with::<Refusal>(|kind| match (kind, target.kind) {
+        (ColumnKind::Scalar(builder), AttributeType::Scalar(scalar)) => {
+            let value = raw::scalar(scalar, value)?;
+            bytes = scalar_bytes(&value);
+            check_size(bytes, bytes, target.filterable)?;
+            Ok(builder.push(&value)?)
+        }
+        (ColumnKind::List(builder), AttributeType::Array(element)) => {
+            let push = |item: Value| -> Result<(), Refusal> {
+                let item_bytes = scalar_bytes(&item);
+                bytes += item_bytes;
+                check_size(item_bytes, bytes, target.filterable)?;
+                Ok(builder.push_element(&item)?)
+            };
+            raw::elements(element, value, push, Refusal::from)?;
+            Ok(builder.close()?)
+        }
+        (ColumnKind::List(builder), AttributeType::ArrayUnknown) => match raw::list_len(value) {
+            Some(0) => Ok(builder.close()?),
+            // A list with elements would have given the attribute its type.
+            _ => Err(Mismatch::new(target.kind.to_string(), raw::show(value)).into()),
+        },
+        (ColumnKind::Bytes(builder), AttributeType::Bytes) => {
+            let value = raw::bytes(value)?;
+            bytes = value.len();
+            check_size(bytes, bytes, target.filterable)?;
+            Ok(push_bytes(builder, &value)?)
+        }
+        (ColumnKind::Sparse(builder), AttributeType::Sparse) => {
+            let entries = raw::sparse(value)?;
+            bytes = entries.iter().map(|(name, _)| name.len() + 2).sum();
+            check_size(bytes, bytes, target.filterable)?;
+            Ok(builder.push(&entries)?)
+        }
+        (ColumnKind::Vector(builder), AttributeType::Vector { dims, element }) => {
+            raw::vector_of(element, value, scratch)?;
+            if scratch.len() != dims as usize {
+                let found = format!("a vector of {} dimensions", scratch.len());
+                return Err(Mismatch::new(target.kind.to_string(), found).into());
+            }
+            bytes = scratch.len() * element.bytes();
+            Ok(builder.push(scratch)?)
+        }
+        _ => Err(Error::internal("a column does not match its attribute's type").into()),
+    })?;
+    Ok(bytes)
+}
+
+fn no_vector(kind: AttributeType) -> Mismatch {
+    Mismatch::new(format!("{kind}: every row carries every vector"), "nothing")
+}
+
+fn check_size(element: usize, total: usize, filterable: bool) -> Result<(), Error> {
+    if filterable && element > limits::FILTERABLE_VALUE_BYTES_MAX {
+        return Err(Error::invalid(format!(
+            "a filterable value has at most {} bytes, found {element}: declare it in `schema` with \"filterable\": false, \
+             and with \"full_text_search\": true to search it as text",
+            limits::FILTERABLE_VALUE_BYTES_MAX
+        )));
+    }
+    if total > limits::ATTRIBUTE_VALUE_BYTES_MAX {
+        return Err(Error::invalid(format!(
+            "a value has at most {} bytes, found {total}",
+            limits::ATTRIBUTE_VALUE_BYTES_MAX
+        )));
+    }
+    Ok(())
+}
+
+fn scalar_bytes(value: &Value) -> usize {
+    match value {
+        Value::String(text) => text.len(),
+        Value::Bool(_) => 1,
+        Value::Uuid(_) => 16,
+        _ => 8,
+    }
+}
+
+fn id_bytes(id: &DocId) -> usize {
+    match id {
+        DocId::Uint(_) => 8,
+        DocId::Uuid(_) => 16,
+        DocId::String(text) => text.len(),
+    }
+}

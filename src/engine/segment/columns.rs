@@ -1,0 +1,303 @@
+//! Windowed column reads: a few windows are prefetched while one is decoded.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use arrow_array::{ArrayRef, RecordBatch};
+use futures::stream::{self, BoxStream, StreamExt};
+
+use super::reader::{OpenSegment, SegmentReader};
+use crate::error::{Error, Result};
+use crate::format::segment::{ColumnRead, ColumnStep};
+use crate::rows;
+use crate::runtime::Permit;
+use crate::store::cache::{Purpose, ScanShare};
+use crate::types::AttrId;
+
+/// Approximate decompressed size of a window, which one decoder holds.
+const WINDOW_BYTES: u64 = 8 << 20;
+/// Windows in flight.
+const WINDOWS_AT_ONCE: usize = 3;
+/// Rows per page. Windows consist of whole pages, so none is decoded twice.
+const PAGE_ROWS: u32 = 1_024;
+/// Maximum rows per window.
+const WINDOW_ROWS_MAX: u32 = 128 << 10;
+
+/// The sorted row numbers of a batch.
+#[derive(Debug, Clone)]
+pub enum BatchRows {
+    /// A contiguous range.
+    Run(Range<u32>),
+    /// A slice of a list.
+    List(Arc<[u32]>, Range<usize>),
+}
+
+impl BatchRows {
+    /// Wraps a whole list.
+    pub fn all(rows: &Arc<[u32]>) -> Self {
+        Self::List(Arc::clone(rows), 0..rows.len())
+    }
+
+    /// The number of rows.
+    pub fn len(&self) -> usize {
+        match self {
+            Self::Run(run) => run.len(),
+            Self::List(_, part) => part.len(),
+        }
+    }
+
+    /// Whether there are none.
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// The segment row number of batch row `at`.
+    pub fn number(&self, at: usize) -> Option<u32> {
+        match self {
+            Self::Run(run) => {
+                let number = run.start.checked_add(u32::try_from(at).ok()?)?;
+                (number < run.end).then_some(number)
+            }
+            Self::List(list, part) => list.get(part.clone())?.get(at).copied(),
+        }
+    }
+
+    /// Takes the next `count` rows off the front, fewer at the end.
+    fn split(&mut self, count: usize) -> Self {
+        let count = count.min(self.len());
+        match self {
+            Self::Run(run) => {
+                // Bounded by the run's length, a u32.
+                let middle = run.start + count as u32;
+                let front = run.start..middle;
+                run.start = middle;
+                Self::Run(front)
+            }
+            Self::List(list, part) => {
+                let middle = part.start + count;
+                let front = part.start..middle;
+                part.start = middle;
+                Self::List(Arc::clone(list), front)
+            }
+        }
+    }
+
+    fn to_vec(&self) -> Vec<u32> {
+        match self {
+            Self::Run(run) => run.clone().collect(),
+            Self::List(list, part) => list.get(part.clone()).unwrap_or_default().to_vec(),
+        }
+    }
+}
+
+/// A batch of segment rows, in the layout of `rows`.
+#[derive(Debug, Clone)]
+pub struct SegmentBatch {
+    /// The row numbers.
+    pub rows: BatchRows,
+    /// The columns, starting with `id`, or `format::segment::ROW_COLUMN` if ids were not requested. Attributes the segment
+    /// lacks are omitted and read as null.
+    pub batch: RecordBatch,
+}
+
+impl SegmentReader {
+    /// Streams the ids of all rows without caching them. Errors and cancel safety: as `columns`.
+    pub async fn id_columns(&self) -> Result<BoxStream<'static, Result<ArrayRef>>> {
+        let ids = |found: SegmentBatch| rows::detached(rows::id_column(&found.batch));
+        let passing_by = Purpose::Scan(ScanShare::new(0));
+        self.columns(&[], true, None, &passing_by, ids).await
+    }
+
+    /// Reads attributes of the sorted `rows`, or of all rows, and calls `each` per batch on the compute pool. Results are in
+    /// row order. `purpose` controls cache admission.
+    ///
+    /// A few windows of about 8 MiB are in flight, whatever the segment's size. Errors: as `footer` and from the cache;
+    /// `Corrupted` naming the object if it does not decode; from `each`. Cancel safe: drop the stream.
+    pub async fn columns<T, F>(
+        &self,
+        attrs: &[AttrId],
+        with_id: bool,
+        rows: Option<Arc<[u32]>>,
+        purpose: &Purpose,
+        each: F,
+    ) -> Result<BoxStream<'static, Result<T>>>
+    where
+        T: Send + 'static,
+        F: Fn(SegmentBatch) -> Result<T> + Send + Sync + 'static,
+    {
+        let opened = self.opened().await?;
+        let n_rows = opened.footer.rows();
+        let rows = match rows {
+            None => BatchRows::Run(0..n_rows),
+            Some(rows) => BatchRows::all(&rows),
+        };
+        let bytes = opened.footer.column_bytes(attrs, with_id);
+        let row_bytes = bytes / u64::from(n_rows.max(1));
+        let windows = windows(rows, row_bytes);
+        let (reader, each) = (self.clone(), Arc::new(each));
+        let (attrs, purpose): (Arc<[AttrId]>, Purpose) = (attrs.into(), purpose.clone());
+        let results = stream::iter(windows)
+            .map(move |rows| {
+                let (reader, opened) = (reader.clone(), Arc::clone(&opened));
+                let (attrs, each) = (Arc::clone(&attrs), Arc::clone(&each));
+                let purpose = purpose.clone();
+                async move {
+                    let columns = (&*attrs, with_id);
+                    let bytes = row_bytes.saturating_mul(rows.len() as u64);
+                    let _work = reader.work(bytes, &purpose).await?;
+                    reader.window(&opened, columns, rows, &purpose, each).await
+                }
+            })
+            .buffered(WINDOWS_AT_ONCE)
+            .flat_map(|window| match window {
+                Ok(results) => stream::iter(results.into_iter().map(Ok).collect::<Vec<_>>()),
+                Err(error) => stream::iter(vec![Err(error)]),
+            });
+        Ok(results.boxed())
+    }
+
+    /// Reserves memory for one scan window. Callers account for result rows themselves. Merges have their own limits, as they
+    /// hold one segment's windows while waiting for another's.
+    pub(super) async fn work(&self, bytes: u64, purpose: &Purpose) -> Result<Option<Permit>> {
+        match purpose {
+            Purpose::Scan(_) if !self.is_in_background() => {
+                Ok(Some(self.cache().reserve_work(bytes).await?))
+            }
+            Purpose::Scan(_) | Purpose::Rows => Ok(None),
+        }
+    }
+
+    /// Reads one window. Decoding and `each` run on the compute pool, fetching here.
+    async fn window<T, F>(
+        &self,
+        opened: &OpenSegment,
+        (attrs, with_id): (&[AttrId], bool),
+        rows: BatchRows,
+        purpose: &Purpose,
+        each: Arc<F>,
+    ) -> Result<Vec<T>>
+    where
+        T: Send + 'static,
+        F: Fn(SegmentBatch) -> Result<T> + Send + Sync + 'static,
+    {
+        let numbers = rows.to_vec();
+        let mut window = Window {
+            read: ColumnRead::new(&opened.footer, attrs, with_id, Some(&numbers))?,
+            rows,
+            results: Vec::new(),
+        };
+        // The first step only requests ranges.
+        let mut n_bytes = 0;
+        loop {
+            let each = Arc::clone(&each);
+            let decode = move || {
+                let need = window.decode(&*each)?;
+                Ok::<_, Error>((window, need))
+            };
+            let need;
+            (window, need) = self.run_sized(n_bytes, decode).await??;
+            let Some(ranges) = need else {
+                return Ok(window.results);
+            };
+            let bytes = self.parquet(opened, &ranges, purpose).await?;
+            // Allow for expansion on decompression.
+            n_bytes += 4 * bytes.iter().map(|bytes| bytes.len() as u64).sum::<u64>();
+            window.read.feed(ranges, bytes)?;
+        }
+    }
+}
+
+/// A window that is being read.
+struct Window<T> {
+    read: ColumnRead,
+    /// The remaining rows.
+    rows: BatchRows,
+    results: Vec<T>,
+}
+
+impl<T> Window<T> {
+    /// Decodes the fetched bytes; returns the ranges needed next, or `None` when done.
+    fn decode(
+        &mut self,
+        each: impl Fn(SegmentBatch) -> Result<T>,
+    ) -> Result<Option<Vec<Range<u64>>>> {
+        loop {
+            match self.read.step()? {
+                ColumnStep::Batch(batch) => {
+                    let rows = self.rows.split(batch.num_rows());
+                    self.results.push(each(SegmentBatch { rows, batch })?);
+                }
+                ColumnStep::Need(ranges) => return Ok(Some(ranges)),
+                ColumnStep::Done => return Ok(None),
+            }
+        }
+    }
+}
+
+/// Splits rows into windows of whole pages, about `WINDOW_BYTES` each.
+fn windows(mut rows: BatchRows, row_bytes: u64) -> Vec<BatchRows> {
+    let page_bytes = row_bytes.max(1).saturating_mul(u64::from(PAGE_ROWS));
+    let pages_max = u64::from(WINDOW_ROWS_MAX / PAGE_ROWS);
+    let pages = (WINDOW_BYTES / page_bytes).clamp(1, pages_max) as u32;
+    let mut windows = Vec::new();
+    while !rows.is_empty() {
+        let count = match &rows {
+            BatchRows::Run(run) => {
+                let end = (run.start / PAGE_ROWS + pages).saturating_mul(PAGE_ROWS);
+                end.min(run.end) - run.start
+            }
+            BatchRows::List(list, part) => in_pages(list.get(part.clone()).unwrap_or(&[]), pages),
+        };
+        windows.push(rows.split(count as usize));
+    }
+    windows
+}
+
+/// Counts the rows in the first `pages` pages they touch; at least one.
+fn in_pages(rows: &[u32], pages: u32) -> u32 {
+    let (mut touched, mut last) = (0, None);
+    let mut count = 0;
+    for row in rows {
+        let page = row / PAGE_ROWS;
+        if last != Some(page) {
+            if touched == pages {
+                break;
+            }
+            touched += 1;
+            last = Some(page);
+        }
+        count += 1;
+    }
+    count.max(1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn windows_of_all_rows_are_whole_pages_that_cover_each_row_once() {
+        let found: Vec<Vec<u32>> = windows(BatchRows::Run(0..5_000), 4_096)
+            .iter()
+            .map(BatchRows::to_vec)
+            .collect();
+        assert_eq!(
+            found.iter().map(Vec::len).collect::<Vec<_>>(),
+            [2_048, 2_048, 904]
+        );
+        assert_eq!(found.concat(), (0..5_000).collect::<Vec<_>>());
+    }
+
+    #[test]
+    fn windows_of_scattered_rows_count_the_pages_they_touch() {
+        let rows: Arc<[u32]> = (0..10).map(|at| at * 700).collect();
+        let found: Vec<Vec<u32>> = windows(BatchRows::List(Arc::clone(&rows), 0..10), 4_096)
+            .iter()
+            .map(BatchRows::to_vec)
+            .collect();
+        assert_eq!(found[0], [0, 700, 1_400]);
+        assert_eq!(found.concat(), rows.to_vec());
+        // Values larger than a window: one page at a time.
+        assert_eq!(windows(BatchRows::List(rows, 0..10), 1 << 30).len(), 7);
+    }
+}

@@ -1,0 +1,235 @@
+//! Vector codes and ids of hot segments, held in contiguous memory and addressed by offset.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use arrow_array::cast::AsArray;
+use arrow_array::types::UInt64Type;
+use arrow_array::{Array, ArrayRef};
+use arrow_select::concat::concat;
+use futures::TryStreamExt;
+
+use super::reader::{OpenSegment, SegmentReader};
+use super::warm::PART_BYTES;
+use crate::error::{Error, Result};
+use crate::format::segment::VectorClusters;
+use crate::rows;
+use crate::store::cache::Admission;
+use crate::types::{AttrId, DocId};
+use crate::vector::kernel::prefetch;
+
+/// Codes are joined with other segments' once searches have scanned this multiple of their size: hundreds of searches. Joining
+/// costs as much as thousands, but only once, as its clusters are stored in the bucket. Codes that keep being evicted are never
+/// joined.
+const SEARCHED_TIMES: u64 = 32;
+
+/// A segment's ids may take at most 1/N of the memory for codes.
+const IDS_ONE_IN: u64 = 8;
+
+/// Cache charge of the placeholder for non-resident codes.
+const NONE_BYTES: u64 = 256;
+
+/// The codes of one cluster.
+#[derive(Debug, Clone, Copy)]
+pub struct Codes<'a> {
+    /// Scan codes, and the rows of its slots.
+    pub scan: &'a [u8],
+    /// Row codes.
+    pub rows: &'a [u8],
+}
+
+/// The codes of one segment's vector attribute, once fully loaded.
+#[derive(Debug, Default)]
+pub struct ResidentCodes {
+    whole: Option<[Section; 2]>,
+    /// Bytes of codes that searches have scanned, fetched or resident.
+    searched: AtomicU64,
+    is_loading: AtomicBool,
+    is_joining: AtomicBool,
+}
+
+/// A section of the index file.
+#[derive(Debug)]
+struct Section {
+    start: u64,
+    bytes: Vec<u8>,
+}
+
+impl Section {
+    fn cut(&self, range: &Range<u64>) -> &[u8] {
+        let within = |at: u64| at.saturating_sub(self.start) as usize;
+        let cut = self.bytes.get(within(range.start)..within(range.end));
+        cut.unwrap_or_default()
+    }
+}
+
+impl ResidentCodes {
+    /// Whether all codes are in memory.
+    pub fn is_whole(&self) -> bool {
+        self.whole.is_some()
+    }
+
+    /// The codes of a cluster; `None` if they must be fetched.
+    pub fn of(&self, clusters: &VectorClusters, cluster: usize) -> Option<Codes<'_>> {
+        let [scan, rows] = self.whole.as_ref()?;
+        Some(Codes {
+            scan: scan.cut(&clusters.scan_codes(cluster)),
+            rows: rows.cut(&clusters.row_codes(cluster)),
+        })
+    }
+
+    /// Records that a search scanned `n_bytes` of resident codes.
+    pub fn note_searched(&self, n_bytes: u64) {
+        self.searched.fetch_add(n_bytes, Ordering::Relaxed);
+    }
+
+    /// Whether the codes are resident and hot enough to be worth joining.
+    pub fn is_worth_joining(&self) -> bool {
+        let whole = self.whole.iter().flatten();
+        let n_bytes: u64 = whole.map(|section| section.bytes.len() as u64).sum();
+        self.is_whole() && self.searched.load(Ordering::Relaxed) >= SEARCHED_TIMES * n_bytes
+    }
+
+    /// Records that the codes were joined before; rejoining takes a tenth of the time.
+    pub fn note_joined(&self) {
+        self.searched.store(u64::MAX / 2, Ordering::Relaxed);
+    }
+
+    /// Marks the codes as being joined; returns `true` only on the first call.
+    pub fn note_joining(&self) -> bool {
+        !self.is_joining.swap(true, Ordering::AcqRel)
+    }
+
+    /// Records that a search fetched `n_bytes` of codes. Returns `true` once, when the total reaches the size of all codes and
+    /// they should be loaded.
+    pub fn note_fetched(&self, n_bytes: u64, clusters: &VectorClusters) -> bool {
+        let searched = self.searched.fetch_add(n_bytes, Ordering::Relaxed) + n_bytes;
+        searched >= clusters.codes_bytes() && !self.is_loading.swap(true, Ordering::AcqRel)
+    }
+}
+
+/// The ids of all rows of a segment, cached under the path of its index file.
+#[derive(Debug)]
+pub struct ResidentIds(ArrayRef);
+
+impl ResidentIds {
+    /// The id of a row; `None` beyond the last.
+    pub fn get(&self, row: u32) -> Option<DocId> {
+        ((row as usize) < self.0.len()).then(|| rows::id_at(&self.0, row as usize))
+    }
+
+    /// Prefetches the numeric ids of rows about to be returned.
+    pub fn prefetch(&self, rows: &[u32]) {
+        if let Some(ids) = self.0.as_primitive_opt::<UInt64Type>() {
+            let ids = rows
+                .iter()
+                .filter_map(|row| ids.values().get(*row as usize));
+            ids.for_each(|id| prefetch(std::slice::from_ref(id)));
+        }
+    }
+}
+
+impl SegmentReader {
+    /// The ids of all rows, if resident.
+    pub fn resident_ids(&self) -> Option<Arc<ResidentIds>> {
+        self.cache()
+            .codes((self.shortcuts(), 0), || Arc::clone(self.path()))
+    }
+
+    /// Loads the ids of all rows, unless they exceed their share of the memory for codes.
+    ///
+    /// Errors: from reading the documents. Cancel safe.
+    pub async fn load_ids(&self) -> Result<()> {
+        let (cache, key) = (self.cache(), self.path());
+        if self.resident_ids().is_some() {
+            return Ok(());
+        }
+        let mut read = self.id_columns().await?;
+        let (mut parts, mut n_bytes) = (Vec::<ArrayRef>::new(), 0);
+        while let Some(part) = read.try_next().await? {
+            n_bytes += part.get_array_memory_size() as u64;
+            if n_bytes > cache.codes_room_bytes() / IDS_ONE_IN {
+                return Ok(());
+            }
+            parts.push(part);
+        }
+        let parts: Vec<&dyn Array> = parts.iter().map(|part| &**part).collect();
+        let ids = concat(&parts);
+        let ids =
+            ids.map_err(|error| Error::internal("cannot join id columns").with_source(error))?;
+        cache.keep_codes(key, Arc::new(ResidentIds(ids)), n_bytes);
+        Ok(())
+    }
+
+    /// The resident codes of a vector attribute, or a placeholder.
+    pub fn resident_codes(&self, attr: AttrId) -> Arc<ResidentCodes> {
+        let (cache, key) = (self.cache(), || self.key_of_codes(attr));
+        cache
+            .codes((self.shortcuts(), attr.0), key)
+            .unwrap_or_else(|| {
+                let none = Arc::default();
+                cache.keep_codes(&key(), Arc::clone(&none), NONE_BYTES);
+                none
+            })
+    }
+
+    /// Counts bytes of codes that a search found in memory.
+    pub fn count_codes(&self, n_bytes: u64) {
+        self.cache().count_codes(n_bytes);
+    }
+
+    /// Loads all codes of a vector attribute, if they fit.
+    ///
+    /// Errors: as `footer`, and from the cache; the load can then be retried. Cancel safe.
+    pub async fn load_codes(&self, attr: AttrId, clusters: &VectorClusters) -> Result<()> {
+        let (cache, key) = (self.cache(), self.key_of_codes(attr));
+        let n_bytes = clusters.codes_bytes();
+        if n_bytes > cache.codes_room_bytes() {
+            return Ok(());
+        }
+        let read = async {
+            let opened = self.opened().await?;
+            let [scan, rows] = clusters.codes();
+            Ok([
+                self.section(&opened, scan).await?,
+                self.section(&opened, rows).await?,
+            ])
+        };
+        let (whole, n_bytes, outcome) = match read.await {
+            Ok(sections) => (Some(sections), n_bytes, Ok(())),
+            Err(error) => (None, NONE_BYTES, Err(error)),
+        };
+        let codes = ResidentCodes {
+            whole,
+            ..ResidentCodes::default()
+        };
+        cache.keep_codes(&key, Arc::new(codes), n_bytes);
+        outcome
+    }
+
+    /// Evicts the resident codes of a vector attribute.
+    pub fn release_codes(&self, attr: AttrId) {
+        let none = Arc::<ResidentCodes>::default();
+        self.cache()
+            .keep_codes(&self.key_of_codes(attr), none, NONE_BYTES);
+    }
+
+    async fn section(&self, opened: &OpenSegment, range: Range<u64>) -> Result<Section> {
+        let mut bytes = Vec::with_capacity((range.end - range.start) as usize);
+        for start in range.clone().step_by(PART_BYTES as usize) {
+            let part = start..range.end.min(start + PART_BYTES);
+            let part = std::slice::from_ref(&part);
+            let read = self.index_ranges(opened, part, Admission::Bypass).await?;
+            read.iter().for_each(|part| bytes.extend_from_slice(part));
+        }
+        Ok(Section {
+            start: range.start,
+            bytes,
+        })
+    }
+
+    fn key_of_codes(&self, attr: AttrId) -> Arc<str> {
+        format!("{}#{}/codes", self.segment().index.path, attr.0).into()
+    }
+}

@@ -1,0 +1,181 @@
+//! Loads a segment's postings for text search, from its index or, failing that, from the documents.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use arrow_array::RecordBatch;
+use bytes::Bytes;
+use futures::stream::TryStreamExt;
+
+use super::reader::SegmentReader;
+use crate::error::Result;
+use crate::filter::{BoundFilter, RowMask};
+use crate::format::segment::Footer;
+use crate::index::{Postings, TextInMemory};
+use crate::lsm::Segment;
+use crate::store::cache::{Admission, Purpose};
+use crate::text::Analyzer;
+use crate::types::{Analysis, AttrId};
+
+/// Maximum leaves looked up, as each needs a bitmap. Larger filters are evaluated row by row.
+const LEAVES_MAX: usize = 16;
+
+/// The terms to look up in a text attribute.
+#[derive(Debug, Clone, Copy)]
+pub struct TextQuery<'a> {
+    /// The text attribute.
+    pub attr: AttrId,
+    /// The analyzer settings.
+    pub analysis: &'a Analysis,
+    /// Tokens, ascending.
+    pub tokens: &'a Arc<[Box<str>]>,
+    /// A token prefix to match as well.
+    pub prefix: Option<&'a str>,
+}
+
+/// Whether the segment's text index can evaluate a token leaf.
+pub fn is_indexed_token_leaf(segment: &Segment, leaf: &BoundFilter) -> bool {
+    match leaf {
+        BoundFilter::Tokens { attr, test } => {
+            test.ignores_positions() && segment.serves_text(*attr, &test.analysis)
+        }
+        _ => false,
+    }
+}
+
+/// The token leaves that the segment's index can evaluate, with phrases relaxed to token sets; empty if there are too many.
+fn leaves(segment: &Segment, filter: &BoundFilter) -> Vec<BoundFilter> {
+    fn collect(segment: &Segment, filter: &BoundFilter, into: &mut Vec<BoundFilter>) {
+        match filter {
+            BoundFilter::And(children) | BoundFilter::Or(children) => {
+                children
+                    .iter()
+                    .for_each(|child| collect(segment, child, into));
+            }
+            BoundFilter::Not(child) => collect(segment, child, into),
+            BoundFilter::Tokens { attr, test } if !test.ignores_positions() => {
+                let each = BoundFilter::Tokens {
+                    attr: *attr,
+                    test: Arc::new(test.each()),
+                };
+                collect(segment, &each, into);
+            }
+            leaf if is_indexed_token_leaf(segment, leaf) && !into.contains(leaf) => {
+                into.push(leaf.clone())
+            }
+            _ => {}
+        }
+    }
+    let mut found = Vec::new();
+    collect(segment, filter, &mut found);
+    match found.len() {
+        0..=LEAVES_MAX => found,
+        _ => Vec::new(),
+    }
+}
+
+impl SegmentReader {
+    /// Loads the postings of a query, in two round trips on a cold cache.
+    ///
+    /// If no index has the same analysis, reads all documents and builds one in memory.
+    /// Errors: as `footer`, and from the cache. Cancel safe.
+    pub async fn postings(&self, query: TextQuery<'_>) -> Result<Postings> {
+        let TextQuery {
+            attr,
+            analysis,
+            tokens,
+            prefix,
+        } = query;
+        if !self.segment().serves_text(attr, analysis) {
+            return self.postings_of_documents(query).await;
+        }
+        let opened = self.opened().await?;
+        let Some(index) = opened.footer.text(attr) else {
+            return Ok(Postings::none(opened.footer.rows()));
+        };
+        let mut ranges = index.blocks(tokens, prefix);
+        ranges.push(index.lengths());
+        let mut read = self.index_pieces(&opened, &ranges, Admission::Keep).await?;
+        let lengths = read.pop().unwrap_or_default();
+        let blocks: Vec<(Range<u64>, Bytes)> = ranges.into_iter().zip(read).collect();
+        // A few tokens are looked up inline, but a prefix may expand to thousands.
+        let weight = |parts: &[(Range<u64>, Bytes)]| match prefix {
+            None => 0,
+            Some(_) => parts.iter().map(|(_, bytes)| bytes.len() as u64).sum(),
+        };
+        let n_bytes = weight(&blocks);
+        let find = {
+            let (index, tokens) = (Arc::clone(index), Arc::clone(tokens));
+            let prefix = prefix.map(str::to_owned);
+            move || index.find(&tokens, prefix.as_deref(), &blocks)
+        };
+        let found = self.run_sized(n_bytes, find).await?;
+        let found = found.map_err(|error| self.of_index(error))?;
+        let ranges = found.lists();
+        let read = self.index_pieces(&opened, &ranges, Admission::Keep).await?;
+        let lists: Vec<(Range<u64>, Bytes)> = ranges.into_iter().zip(read).collect();
+        let n_bytes = weight(&lists);
+        let index = Arc::clone(index);
+        let open = move || Postings::open(&index, found, &lists, lengths);
+        let postings = self.run_sized(n_bytes, open).await?;
+        postings.map_err(|error| self.of_index(error))
+    }
+
+    /// Like `postings`, using only the documents. Errors: as `columns`. Cancel safe.
+    pub async fn postings_of_documents(&self, query: TextQuery<'_>) -> Result<Postings> {
+        let (attr, analysis) = (query.attr, *query.analysis);
+        let documents = &self.segment().parquet.path;
+        let key: Arc<str> = format!("{documents}#{}/{analysis:?}", attr.0).into();
+        let made = match self.cache().decoded::<TextInMemory>(&key) {
+            Some(made) => made,
+            None => {
+                let attrs = [attr];
+                let batches = self.columns(&attrs, false, None, &Purpose::Rows, Ok);
+                let batches = batches.await?.map_ok(|read| read.batch);
+                let batches: Vec<RecordBatch> = batches.try_collect().await?;
+                let make = move || {
+                    let mut analyzer = Analyzer::new(&analysis);
+                    TextInMemory::of(&batches, attr, |text, each| {
+                        analyzer.each_token(text, each);
+                    })
+                };
+                let made = Arc::new(self.run(make).await??);
+                let n_bytes = made.memory_bytes();
+                self.cache().keep_decoded(&key, Arc::clone(&made), n_bytes);
+                made
+            }
+        };
+        made.postings(query.tokens, query.prefix)
+    }
+
+    /// Returns each indexed token leaf with its matching rows. Errors: as `postings`. Cancel safe.
+    pub(super) async fn rows_of_tokens(
+        &self,
+        footer: &Footer,
+        filter: &BoundFilter,
+    ) -> Result<Vec<(BoundFilter, RowMask)>> {
+        let mut found = Vec::new();
+        for leaf in leaves(self.segment(), filter) {
+            let BoundFilter::Tokens { attr, test } = &leaf else {
+                continue;
+            };
+            let tokens = test.asked.counts().into_iter().map(|(token, _)| token);
+            let query = TextQuery {
+                attr: *attr,
+                analysis: &test.analysis,
+                tokens: &tokens.collect(),
+                prefix: test.asked.prefix.as_ref().map(|(_, prefix)| &**prefix),
+            };
+            let postings = self.postings(query).await?;
+            let each = test.requires_all();
+            let n_rows = footer.rows() as usize;
+            let matching = move || match postings.has_text() {
+                true => postings.matching(each),
+                false => Ok(RowMask::none(n_rows)),
+            };
+            let rows = self.run(matching).await?;
+            found.push((leaf.clone(), rows.map_err(|error| self.of_index(error))?));
+        }
+        Ok(found)
+    }
+}

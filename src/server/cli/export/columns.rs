@@ -1,0 +1,144 @@
+//! Documents as columns of a Parquet file.
+
+use std::io::Write;
+use std::sync::Arc;
+
+use arrow_array::{
+    ArrayRef, BinaryArray, BooleanArray, Float32Array, Float64Array, Int64Array, ListArray,
+    RecordBatch, StringArray, TimestampMillisecondArray, UInt64Array,
+};
+use arrow_buffer::{NullBuffer, OffsetBuffer};
+use arrow_schema::Field;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use parquet::arrow::ArrowWriter;
+use parquet::basic::{Compression, ZstdLevel};
+use parquet::file::properties::WriterProperties;
+use serde_json::{Map, Value};
+
+use super::broken;
+use crate::error::{Error, Result};
+use crate::rows::raw;
+use crate::types::{AttributeType, ScalarType};
+
+/// Rows per row group.
+const GROUP_ROWS: usize = 50_000;
+
+/// Writer for a Parquet file.
+pub(super) struct ParquetFile {
+    out: Option<Box<dyn Write + Send>>,
+    writer: Option<ArrowWriter<Box<dyn Write + Send>>>,
+    columns: Vec<(String, AttributeType)>,
+}
+
+impl ParquetFile {
+    /// Errors: `InvalidRequest` for an attribute type with no Parquet equivalent.
+    pub(super) fn new(out: Box<dyn Write + Send>, schema: &Map<String, Value>) -> Result<Self> {
+        let mut columns = Vec::with_capacity(schema.len());
+        for (name, options) in schema {
+            let kind = options["type"].as_str().unwrap_or_default();
+            let kind = AttributeType::parse(kind).filter(|kind| *kind != AttributeType::Sparse);
+            let kind = kind.ok_or_else(|| {
+                Error::invalid(format!(
+                    "attribute `{name}` of type {} cannot be stored in Parquet: export ndjson or csv",
+                    options["type"]
+                ))
+            })?;
+            columns.push((name.clone(), kind));
+        }
+        Ok(Self {
+            out: Some(out),
+            writer: None,
+            columns,
+        })
+    }
+
+    pub(super) fn write(&mut self, rows: &[Value]) -> Result<()> {
+        let columns = self.columns.iter().map(|(name, kind)| {
+            let values: Vec<&Value> = rows.iter().map(|row| &row[name]).collect();
+            (name.as_str(), column(*kind, &values), true)
+        });
+        let batch = RecordBatch::try_from_iter_with_nullable(columns).map_err(broken)?;
+        if let Some(out) = self.out.take() {
+            let level = ZstdLevel::try_new(3).map_err(broken)?;
+            let properties = WriterProperties::builder()
+                .set_compression(Compression::ZSTD(level))
+                .set_max_row_group_row_count(Some(GROUP_ROWS))
+                .build();
+            let writer = ArrowWriter::try_new(out, batch.schema(), Some(properties));
+            self.writer = Some(writer.map_err(broken)?);
+        }
+        match &mut self.writer {
+            Some(writer) => writer.write(&batch).map_err(broken),
+            None => Ok(()),
+        }
+    }
+
+    pub(super) fn finish(mut self) -> Result<()> {
+        if self.out.is_some() {
+            // No rows: write only the schema.
+            self.write(&[])?;
+        }
+        match self.writer {
+            Some(writer) => writer.close().map(drop).map_err(broken),
+            None => Ok(()),
+        }
+    }
+}
+
+fn column(kind: AttributeType, values: &[&Value]) -> ArrayRef {
+    match kind {
+        AttributeType::Scalar(kind) => scalars(kind, values),
+        AttributeType::Array(element) => lists(values, |items| scalars(element, items)),
+        AttributeType::Vector { .. } => lists(values, |items| {
+            let numbers = items
+                .iter()
+                .map(|item| item.as_f64().map(|value| value as f32));
+            Arc::new(numbers.collect::<Float32Array>())
+        }),
+        AttributeType::Bytes => {
+            let bytes = values
+                .iter()
+                .map(|value| STANDARD.decode(value.as_str()?).ok());
+            Arc::new(bytes.collect::<BinaryArray>())
+        }
+        AttributeType::ArrayUnknown | AttributeType::Sparse => {
+            lists(values, |items| scalars(ScalarType::String, items))
+        }
+    }
+}
+
+fn lists(values: &[&Value], of: impl FnOnce(&[&Value]) -> ArrayRef) -> ArrayRef {
+    let items: Vec<&[Value]> = values
+        .iter()
+        .map(|value| value.as_array().map_or(&[][..], Vec::as_slice))
+        .collect();
+    let flat: Vec<&Value> = items.iter().flat_map(|items| items.iter()).collect();
+    let inner = of(&flat);
+    let field = Field::new("item", inner.data_type().clone(), true);
+    let offsets = OffsetBuffer::from_lengths(items.iter().map(|items| items.len()));
+    let nulls = NullBuffer::from_iter(values.iter().map(|value| value.is_array()));
+    Arc::new(ListArray::new(Arc::new(field), offsets, inner, Some(nulls)))
+}
+
+fn scalars(kind: ScalarType, values: &[&Value]) -> ArrayRef {
+    let values = values.iter();
+    match kind {
+        ScalarType::String | ScalarType::Uuid => {
+            Arc::new(values.map(|value| value.as_str()).collect::<StringArray>())
+        }
+        ScalarType::Int => Arc::new(values.map(|value| value.as_i64()).collect::<Int64Array>()),
+        ScalarType::Uint => Arc::new(values.map(|value| value.as_u64()).collect::<UInt64Array>()),
+        ScalarType::Float => Arc::new(values.map(|value| value.as_f64()).collect::<Float64Array>()),
+        ScalarType::Bool => Arc::new(
+            values
+                .map(|value| value.as_bool())
+                .collect::<BooleanArray>(),
+        ),
+        ScalarType::Datetime => {
+            let times = values.map(|value| Some(raw::datetime(value.as_str()?)?.0));
+            let times: TimestampMillisecondArray = times.collect();
+            Arc::new(times.with_timezone("UTC"))
+        }
+    }
+}

@@ -1,0 +1,12 @@
+//! The Elacsym server: the HTTP API, file import and the command line, on top of `elacsym-engine`.
+
+pub mod access;
+pub mod cli;
+pub mod files;
+pub mod http;
+
+#[doc(hidden)]
+pub use elacsym_engine::{
+    background, config, error, filter, format, index, lsm, manifest, namespace, query, rows,
+    runtime, segment, store, telemetry, text, types, vector, wal,
+};
