@@ -1,22 +1,9 @@
 //! The log's hash chain: each slot records its predecessor's hash, which makes history tamper-evident.
 
 use super::entry::SlotHeader;
+pub use super::types::Link;
 use crate::error::{Error, Result};
 use crate::types::SlotHash;
-
-/// The hash chain at one slot.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub struct Link {
-    /// The hash of the previous slot; `None` at the start of the chain.
-    pub previous: Option<SlotHash>,
-    /// The hash of this slot; `None` if only its header is known.
-    pub hash: Option<SlotHash>,
-}
-
-impl Link {
-    /// The format level that introduced links.
-    pub const LEVEL: u16 = 3;
-}
 
 /// Checks that a slot links to its predecessor, whose hash is `last`.
 ///

@@ -5,10 +5,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::chain::Link;
-use super::merge::MergeInput;
 use super::segment::{DeletionUpdate, IndexUpdate, Segment, SegmentId};
-use super::state::Rotation;
+use super::types::{Link, MergeInput, Rotation};
 use crate::types::sequence::hex16;
 use crate::types::{NamespaceSchema, Nonce, SlotName, Timestamp, WalSeq};
 

@@ -193,3 +193,6 @@ pub fn check(state: &State, before: Option<&State>) -> Result<(), String> {
         None => Ok(()),
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -10,22 +10,11 @@
 
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
-
 use super::entry::ClaimKind;
 use super::segment::{Segment, SegmentId};
 use super::state::{ApplyOutcome, State};
+pub use super::types::MergeInput;
 use crate::types::WalSeq;
-
-/// An input segment of a merge.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct MergeInput {
-    /// The segment's id.
-    pub segment: SegmentId,
-    /// The deletion generation that the outputs reflect.
-    pub generation: u32,
-}
 
 impl State {
     /// Whether the segment is an input of an active merge claim.

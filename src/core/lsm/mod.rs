@@ -2,10 +2,11 @@
 //!
 //! Owns: log entries, the state they produce, the append, advance and probe state machines, the tail.
 //! Must not know: IO, clocks, byte formats. The server, the simulator and the model run this same code. Read `state.rs`
-//! first, then `append.rs`.
+//! first, then `apply.rs` and `append.rs`.
 
 pub mod advance;
 pub mod append;
+mod apply;
 pub mod chain;
 pub mod entry;
 mod id_index;
@@ -22,15 +23,15 @@ pub mod tail;
 #[cfg(test)]
 mod tests;
 pub mod truncate;
+mod types;
 mod weight;
 
 pub use advance::{Advance, AdvanceEvent, AdvanceStep};
 pub use append::{Append, AppendEvent, AppendStep};
-pub use chain::Link;
 pub use entry::{Entry, SlotHeader};
-pub use merge::MergeInput;
 pub use pick::{Job, Policy};
 pub use probe::{Probe, ProbeEvent, ProbeStep};
 pub use segment::{BitmapLocation, DeletionUpdate, Deletions, IndexUpdate, Segment, SegmentId};
-pub use state::{Anchor, ApplyOutcome, Rotation, State};
+pub use state::{Anchor, ApplyOutcome, State};
 pub use tail::{Chunk, Tail, TailLookup, TailView, TouchedIds};
+pub use types::{Link, MergeInput, Rotation};

@@ -1,0 +1,311 @@
+//! State transitions: the effect of each log entry on a state. Those of merges are in `merge.rs`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::entry::{ClaimKind, Entry, Id16, KeyedRequest, SlotHeader};
+use super::segment::{DeletionUpdate, IndexUpdate, Segment};
+use super::state::{ApplyOutcome, Block, Lifecycle, PinState, State};
+use super::types::Rotation;
+use super::{chain, invariant};
+use crate::error::{Error, Result};
+use crate::types::{NamespaceSchema, Timestamp, WalSeq, limits};
+
+impl State {
+    /// Applies the entry of slot `seq + 1`.
+    ///
+    /// Errors: `Corrupted` if the slot is not the next one or violates an invariant; the state must then be discarded.
+    pub fn apply(&mut self, header: &SlotHeader, entry: &Entry) -> Result<ApplyOutcome> {
+        let expected = (self.seq.next(), self.next_slot());
+        if (header.seq, header.slot) != expected {
+            return Err(Error::corrupted(format!(
+                "log slot out of place: expected seq {} at {}, found seq {} at {}",
+                expected.0, expected.1, header.seq, header.slot
+            )));
+        }
+        chain::check(self.slot_hash, header)?;
+        let before = self.clone_for_check();
+        self.advance_position(header, entry.counted_bytes(header));
+        let applied = self.apply_entry(header, entry);
+        self.remember_batch(header.seq, entry);
+        if let Err(violation) = invariant::check(self, before.as_ref()) {
+            debug_assert!(false, "{violation}");
+            return Err(Error::corrupted(violation));
+        }
+        Ok(applied)
+    }
+
+    /// Transition invariants are checked only in debug builds (tests and models).
+    fn clone_for_check(&self) -> Option<Self> {
+        cfg!(debug_assertions).then(|| self.clone())
+    }
+
+    fn advance_position(&mut self, header: &SlotHeader, bytes: u64) {
+        let opens_block = header.slot.idx == 0;
+        if opens_block {
+            self.blocks.push(Block {
+                number: header.slot.block,
+                first_seq: header.seq,
+                head_nonce: header.nonce,
+                slots: 0,
+                bytes: 0,
+            });
+        }
+        if let Some(block) = self.blocks.last_mut() {
+            block.slots = block.slots.saturating_add(1);
+            block.bytes = block.bytes.saturating_add(bytes);
+        }
+        self.seq = header.seq;
+        self.written_at = header.written_at;
+        self.slot_hash = header.link.and_then(|link| link.hash);
+    }
+
+    fn apply_entry(&mut self, header: &SlotHeader, entry: &Entry) -> ApplyOutcome {
+        if self.life == Lifecycle::Reaped {
+            return ApplyOutcome::NoOp("the namespace is gone");
+        }
+        match entry {
+            Entry::Init {
+                created_at_ms,
+                rotation,
+            } => self.apply_init(header, *created_at_ms, *rotation),
+            Entry::Write(write) => {
+                let applied = self.apply_schema(write.schema.as_ref());
+                if applied == ApplyOutcome::Effective {
+                    self.remember_keyed(header.seq, &write.keyed);
+                }
+                applied
+            }
+            Entry::Claim { claim, inputs } => self.apply_claim(header.seq, *claim, inputs),
+            Entry::Abort { claim } => match self.end_claim(*claim) {
+                Some(_) => ApplyOutcome::Effective,
+                None => ApplyOutcome::NoOp("the claim is not active"),
+            },
+            Entry::Flush {
+                claim,
+                base,
+                up_to,
+                segments,
+                deletions,
+            } => self.apply_flush(*claim, *base, *up_to, segments, deletions),
+            Entry::Compact {
+                claim,
+                inputs,
+                outputs,
+            } => self.apply_compact(*claim, inputs, outputs),
+            Entry::IndexBuild { claim, built } => self.apply_build(*claim, built),
+            Entry::Schema { schema, .. } => self.apply_schema(Some(schema)),
+            Entry::Configure { settings, .. } => self.apply_configure(settings),
+            Entry::Pin { id, at, owner } => self.apply_pin(header, *id, *at, owner),
+            Entry::Unpin { id } => match self.pins.remove(id) {
+                Some(_) => ApplyOutcome::Effective,
+                None => ApplyOutcome::NoOp("there is no such pin"),
+            },
+            Entry::Truncate { floor, retained } => self.apply_truncate(*floor, retained),
+            Entry::Drop { .. } => self.change_life(Lifecycle::Live, Lifecycle::Dropped),
+            Entry::Undrop { record } => self.apply_undrop(*record),
+            Entry::Reap => self.change_life(Lifecycle::Dropped, Lifecycle::Reaped),
+            Entry::SetLevel { level } => {
+                self.level = self.level.max(*level);
+                ApplyOutcome::Effective
+            }
+            Entry::Lost { schema, .. } => self.apply_schema(schema.as_ref()),
+        }
+    }
+
+    /// Checks that the namespace is writable, then installs the entry's schema, if any.
+    fn apply_schema(&mut self, schema: Option<&Arc<NamespaceSchema>>) -> ApplyOutcome {
+        if self.life != Lifecycle::Live {
+            return ApplyOutcome::NoOp("the namespace is dropped");
+        }
+        if self.settings().read_only {
+            return ApplyOutcome::NoOp("the namespace is read-only");
+        }
+        if let Some(schema) = schema {
+            self.schema = Arc::clone(schema);
+        }
+        ApplyOutcome::Effective
+    }
+
+    fn apply_init(
+        &mut self,
+        header: &SlotHeader,
+        created_at_ms: i64,
+        rotation: Option<Rotation>,
+    ) -> ApplyOutcome {
+        if header.seq != WalSeq(1) {
+            return ApplyOutcome::NoOp("the namespace is already initialised");
+        }
+        self.created_at = Timestamp(created_at_ms);
+        self.rotation = rotation.unwrap_or(self.rotation);
+        ApplyOutcome::Effective
+    }
+
+    fn apply_configure(&mut self, settings: &BTreeMap<String, Option<String>>) -> ApplyOutcome {
+        if self.life != Lifecycle::Live {
+            return ApplyOutcome::NoOp("the namespace is dropped");
+        }
+        for (name, value) in settings {
+            match value {
+                Some(value) => self.config.insert(name.clone(), value.clone()),
+                None => self.config.remove(name),
+            };
+        }
+        ApplyOutcome::Effective
+    }
+
+    /// A flush that lost its claim or its base is a no-op, and its claim stays active, so that the
+    /// flusher may rebase and try again under it.
+    fn apply_flush(
+        &mut self,
+        claim: WalSeq,
+        base: WalSeq,
+        up_to: WalSeq,
+        segments: &[Segment],
+        deletions: &[DeletionUpdate],
+    ) -> ApplyOutcome {
+        if self.claims.get(&claim) != Some(&ClaimKind::Flush) {
+            return ApplyOutcome::NoOp("the claim is not active");
+        }
+        if base != self.flushed_seq {
+            return ApplyOutcome::NoOp("another flush came first");
+        }
+        // The entry itself sits at `seq`: it can only cover rows that lie before it.
+        if up_to <= self.flushed_seq || up_to >= self.seq {
+            return ApplyOutcome::NoOp("the flushed range does not lie in the tail");
+        }
+        let in_order = segments.windows(2).all(|pair| pair[0].id < pair[1].id);
+        if !in_order || segments.iter().any(|segment| segment.id.claim != claim) {
+            return ApplyOutcome::NoOp("the segments do not belong to the claim");
+        }
+        let Some(changed) = self.with_deletions(deletions) else {
+            return ApplyOutcome::NoOp("the deletions of a segment have changed");
+        };
+        self.segments = changed;
+        self.segments.extend(segments.iter().cloned().map(Arc::new));
+        self.segments.sort_unstable_by_key(|segment| segment.id);
+        self.end_claim(claim);
+        self.flushed_seq = up_to;
+        let first_needed = self
+            .blocks
+            .iter()
+            .rposition(|block| block.first_seq <= up_to.next())
+            .unwrap_or(0);
+        self.blocks.drain(..first_needed);
+        ApplyOutcome::Effective
+    }
+
+    /// The live segments with their deletions updated; `None` if one was removed or its generation changed.
+    fn with_deletions(&self, updates: &[DeletionUpdate]) -> Option<Vec<Arc<Segment>>> {
+        let mut segments = self.segments.clone();
+        for update in updates {
+            let at = self.segment_at(update.segment)?;
+            let segment = Arc::make_mut(segments.get_mut(at)?);
+            if segment.deletions.generation != update.base {
+                return None;
+            }
+            segment.deletions.generation = update.base.checked_add(1)?;
+            segment.deletions.rows = update.rows;
+            segment.deletions.bitmap = update.bitmap.clone();
+        }
+        Some(segments)
+    }
+
+    /// Rows are unaffected, so concurrent deletions do not conflict. A no-op if another build replaced the index file first.
+    fn apply_build(&mut self, claim: WalSeq, built: &IndexUpdate) -> ApplyOutcome {
+        if self.claims.get(&claim) != Some(&ClaimKind::IndexBuild) {
+            return ApplyOutcome::NoOp("the claim is not active");
+        }
+        let at = self.segment_at(built.segment);
+        let Some(live) = at.and_then(|at| self.segments.get_mut(at)) else {
+            return ApplyOutcome::NoOp("the segment is not live");
+        };
+        if live.index.path != built.base {
+            return ApplyOutcome::NoOp("the segment's index was already replaced");
+        }
+        let segment = Arc::make_mut(live);
+        segment.index = built.index.clone();
+        segment.footer = built.footer;
+        segment.stats = built.stats.clone();
+        segment.unindexed.clone_from(&built.unindexed);
+        segment.texts.clone_from(&built.texts);
+        self.end_claim(claim);
+        ApplyOutcome::Effective
+    }
+
+    /// A state can be pinned only while its objects are guaranteed to exist: the state just before this entry, a
+    /// retained one, or one that is pinned already.
+    fn apply_pin(
+        &mut self,
+        header: &SlotHeader,
+        id: Id16,
+        at: WalSeq,
+        owner: &str,
+    ) -> ApplyOutcome {
+        let held = at.next() == header.seq
+            || self.retained.contains(&at)
+            || self.pins.values().any(|pin| pin.at == at);
+        if !held || self.pins.contains_key(&id) {
+            return ApplyOutcome::NoOp("the state is not retained");
+        }
+        let owner = owner.to_owned();
+        self.pins.insert(id, PinState { at, owner });
+        ApplyOutcome::Effective
+    }
+
+    fn apply_truncate(&mut self, floor: Option<u64>, retained: &[WalSeq]) -> ApplyOutcome {
+        let oldest_needed = self.blocks.first().map_or(0, |block| block.number);
+        if floor.is_some_and(|floor| floor >= oldest_needed) {
+            return ApplyOutcome::NoOp("the blocks are still needed");
+        }
+        // A released manifest stays released even if listed again: it may already be deleted.
+        let may_stay = |seq: &WalSeq| *seq < self.seq && self.retains(*seq);
+        let retained: BTreeSet<WalSeq> = retained.iter().copied().filter(may_stay).collect();
+        if retained.last() < self.retained.last() {
+            return ApplyOutcome::NoOp("a newer truncation came first");
+        }
+        // The entry's `floor` is the last deletable block, the state's is the first retained one. It never decreases, so
+        // a stale truncation is harmless.
+        if let Some(floor) = floor {
+            self.floor = self.floor.max(floor.saturating_add(1));
+        }
+        self.retained = retained;
+        ApplyOutcome::Effective
+    }
+
+    /// An undelete whose record was already applied is stale, and must not undo a later drop.
+    fn apply_undrop(&mut self, record: Option<u64>) -> ApplyOutcome {
+        if record.is_some_and(|record| self.restored_by() >= record) {
+            return ApplyOutcome::NoOp("the namespace was restored by this record or a later one");
+        }
+        let applied = self.change_life(Lifecycle::Dropped, Lifecycle::Live);
+        if applied == ApplyOutcome::Effective {
+            self.restored = record.or(self.restored);
+        }
+        applied
+    }
+
+    fn change_life(&mut self, from: Lifecycle, to: Lifecycle) -> ApplyOutcome {
+        if self.life != from {
+            return ApplyOutcome::NoOp("the namespace is in the wrong lifecycle stage");
+        }
+        self.life = to;
+        ApplyOutcome::Effective
+    }
+
+    fn remember_batch(&mut self, seq: WalSeq, entry: &Entry) {
+        let Some(batch) = entry.batch() else { return };
+        self.batches.push_back((seq, batch));
+        while self.batches.len() > limits::BATCH_IDS_KEPT {
+            self.batches.pop_front();
+            self.batches_from = self.batches.front().map_or(seq, |(first, _)| *first);
+        }
+    }
+
+    fn remember_keyed(&mut self, seq: WalSeq, keyed: &[KeyedRequest]) {
+        self.keyed
+            .extend(keyed.iter().map(|request| (seq, request.clone())));
+        let surplus = self.keyed.len().saturating_sub(limits::KEYED_REQUESTS_KEPT);
+        self.keyed.drain(..surplus);
+    }
+}
