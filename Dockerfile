@@ -1,5 +1,5 @@
-# A small image of the server. It runs as nobody in particular, keeps its bucket in /var/lib/elacsym unless told
-# another one, and refuses to listen without a key:
+# A small server image. Runs as a non-root user, stores its data in /var/lib/elacsym by default,
+# and requires an API key:
 #
 #   docker build -t elacsym .
 #   docker run -p 127.0.0.1:3000:3000 -e ELACSYM_AUTH__KEY_DIGESTS="$(printf %s KEY | sha256sum | cut -d' ' -f1)" elacsym

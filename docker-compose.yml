@@ -1,4 +1,4 @@
-# Elacsym on a bucket of its own, with dashboards, alerts and traces: docker compose up
+# Elacsym on a local MinIO bucket, with dashboards, alerts and traces: docker compose up
 #
 #   http://127.0.0.1:3000   Elacsym; the key is "elacsym-key"
 #   http://127.0.0.1:3001   Grafana
@@ -6,10 +6,9 @@
 #   http://127.0.0.1:16686  Jaeger
 #   http://127.0.0.1:9001   MinIO's console; user "elacsym", password "elacsym-secret"
 #
-# S3_ENDPOINT points the server at another store; S3_BUCKET, S3_REGION, S3_ACCESS_KEY_ID and S3_SECRET_ACCESS_KEY go with it
-# where they differ.
+# To use another store, set S3_ENDPOINT and, as needed, S3_BUCKET, S3_REGION, S3_ACCESS_KEY_ID and S3_SECRET_ACCESS_KEY.
 #
-# All ports are of this machine alone. Change key and passwords before that changes.
+# All ports are bound to loopback. Change the key and passwords before exposing them.
 
 services:
   minio:

@@ -1,4 +1,4 @@
-# Where docker-compose.yml has Prometheus look.
+# Prometheus configuration for docker-compose.yml.
 global:
   scrape_interval: 10s
   evaluation_interval: 10s

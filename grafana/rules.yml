@@ -32,64 +32,64 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} does not answer scrapes"
-          runbook: docs/operating.md#elacsymdown
+          runbook: docs/alerts.md#elacsymdown
       - alert: ElacsymErrors
         expr: instance:elacsym_http_errors:ratio_rate5m > 0.05
         for: 5m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} fails more than 5 % of its requests"
-          runbook: docs/operating.md#elacsymerrors
+          runbook: docs/alerts.md#elacsymerrors
       - alert: ElacsymSlowQueries
         expr: instance:elacsym_query_duration_seconds:p99_5m > 2
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} takes more than 2 s for one query in a hundred"
-          runbook: docs/operating.md#elacsymslowqueries
+          runbook: docs/alerts.md#elacsymslowqueries
       - alert: ElacsymStoreErrors
         expr: instance:elacsym_store_errors:ratio_rate5m > 0.1
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} gets errors for more than 10 % of its store requests"
-          runbook: docs/operating.md#elacsymstoreerrors
+          runbook: docs/alerts.md#elacsymstoreerrors
       - alert: ElacsymUnknownOutcomes
         expr: increase(elacsym_wal_unknown_outcomes_total[15m]) > 2
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot tell whether some writes were committed"
-          runbook: docs/operating.md#elacsymunknownoutcomes
+          runbook: docs/alerts.md#elacsymunknownoutcomes
       - alert: ElacsymFlushFailures
         expr: increase(elacsym_flush_failures_total[15m]) > 0
         for: 30m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} keeps failing to flush"
-          runbook: docs/operating.md#elacsymflushfailures
+          runbook: docs/alerts.md#elacsymflushfailures
       - alert: ElacsymCompactionBacklog
         expr: elacsym_compaction_debt_bytes > 4e9
         for: 45m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has more than 4 GB waiting to be merged"
-          runbook: docs/operating.md#elacsymcompactionbacklog
+          runbook: docs/alerts.md#elacsymcompactionbacklog
       - alert: ElacsymLowRecall
         expr: instance:elacsym_recall_ratio:mean1h < 0.9
         for: 30m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} finds less than 90 % of the nearest vectors"
-          runbook: docs/operating.md#elacsymlowrecall
+          runbook: docs/alerts.md#elacsymlowrecall
       - alert: ElacsymDamagedObjects
         expr: elacsym_quarantined_objects_total > 0
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has found damaged or missing objects"
-          runbook: docs/operating.md#elacsymdamagedobjects
+          runbook: docs/alerts.md#elacsymdamagedobjects
       - alert: ElacsymDivergence
         expr: elacsym_divergence_alarms_total > 0
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has found two different states at one log position"
-          runbook: docs/operating.md#elacsymdivergence
+          runbook: docs/alerts.md#elacsymdivergence

@@ -14,7 +14,7 @@ tests:
           - exp_labels: {job: elacsym, instance: bad, severity: critical}
             exp_annotations:
               summary: bad does not answer scrapes
-              runbook: docs/operating.md#elacsymdown
+              runbook: docs/alerts.md#elacsymdown
   - interval: 1m
     input_series:
       - {series: 'elacsym_http_requests_total{route="/q",status="200",job="elacsym",instance="good"}', values: "0+90x60"}
@@ -32,7 +32,7 @@ tests:
           - exp_labels: {job: elacsym, instance: bad, severity: critical}
             exp_annotations:
               summary: bad fails more than 5 % of its requests
-              runbook: docs/operating.md#elacsymerrors
+              runbook: docs/alerts.md#elacsymerrors
   - interval: 1m
     input_series:
       - {series: 'elacsym_query_duration_seconds_bucket{le="1",job="elacsym",instance="good"}', values: "0+100x60"}
@@ -48,7 +48,7 @@ tests:
           - exp_labels: {job: elacsym, instance: bad, severity: warning}
             exp_annotations:
               summary: bad takes more than 2 s for one query in a hundred
-              runbook: docs/operating.md#elacsymslowqueries
+              runbook: docs/alerts.md#elacsymslowqueries
   - interval: 1m
     input_series:
       - {series: 'elacsym_store_requests_total{outcome="missing",job="elacsym",instance="good"}', values: "0+80x60"}
@@ -62,7 +62,7 @@ tests:
           - exp_labels: {job: elacsym, instance: bad, severity: warning}
             exp_annotations:
               summary: bad gets errors for more than 10 % of its store requests
-              runbook: docs/operating.md#elacsymstoreerrors
+              runbook: docs/alerts.md#elacsymstoreerrors
   - interval: 1m
     input_series:
       - {series: 'elacsym_wal_unknown_outcomes_total{job="elacsym",instance="good"}', values: "0x50 1x9"}
@@ -74,7 +74,7 @@ tests:
           - exp_labels: {job: elacsym, instance: bad, severity: warning}
             exp_annotations:
               summary: bad cannot tell whether some writes were committed
-              runbook: docs/operating.md#elacsymunknownoutcomes
+              runbook: docs/alerts.md#elacsymunknownoutcomes
   - interval: 1m
     input_series:
       - {series: 'elacsym_flush_failures_total{job="elacsym",instance="good"}', values: "0x50 1x9"}
@@ -86,7 +86,7 @@ tests:
           - exp_labels: {job: elacsym, instance: bad, severity: warning}
             exp_annotations:
               summary: bad keeps failing to flush
-              runbook: docs/operating.md#elacsymflushfailures
+              runbook: docs/alerts.md#elacsymflushfailures
   - interval: 1m
     input_series:
       - {series: 'elacsym_compaction_debt_bytes{job="elacsym",instance="good"}', values: "0x40 9000000000x19"}
@@ -98,7 +98,7 @@ tests:
           - exp_labels: {job: elacsym, instance: bad, severity: warning}
             exp_annotations:
               summary: bad has more than 4 GB waiting to be merged
-              runbook: docs/operating.md#elacsymcompactionbacklog
+              runbook: docs/alerts.md#elacsymcompactionbacklog
   - interval: 1m
     input_series:
       - {series: 'elacsym_recall_ratio_sum{job="elacsym",instance="good"}', values: "0+9.8x60"}
@@ -112,7 +112,7 @@ tests:
           - exp_labels: {job: elacsym, instance: bad, severity: warning}
             exp_annotations:
               summary: bad finds less than 90 % of the nearest vectors
-              runbook: docs/operating.md#elacsymlowrecall
+              runbook: docs/alerts.md#elacsymlowrecall
   - interval: 1m
     input_series:
       - {series: 'elacsym_quarantined_objects_total{job="elacsym",instance="good"}', values: "0x60"}
@@ -124,7 +124,7 @@ tests:
           - exp_labels: {job: elacsym, instance: bad, severity: critical}
             exp_annotations:
               summary: bad has found damaged or missing objects
-              runbook: docs/operating.md#elacsymdamagedobjects
+              runbook: docs/alerts.md#elacsymdamagedobjects
   - interval: 1m
     input_series:
       - {series: 'elacsym_divergence_alarms_total{job="elacsym",instance="good"}', values: "0x60"}
@@ -136,4 +136,4 @@ tests:
           - exp_labels: {job: elacsym, instance: bad, severity: critical}
             exp_annotations:
               summary: bad has found two different states at one log position
-              runbook: docs/operating.md#elacsymdivergence
+              runbook: docs/alerts.md#elacsymdivergence

@@ -185,7 +185,7 @@ def test_every_alert_has_a_passing_test_and_a_runbook(processes):
         case["alertname"] for test in read("grafana/rules_test.yml")["tests"] for case in test["alert_rule_test"]
     }
     for page, section in (runbook.split("#") for runbook in alerts.values()):
-        assert f"\n### {section}\n" in (ROOT / page).read_text().lower()
+        assert f"\n## {section}\n" in (ROOT / page).read_text().lower()
 
 
 def test_grafana_is_given_the_dashboards_where_it_looks_for_them(processes):
