@@ -1,0 +1,218 @@
+//! Confinement of IO, nondeterminism, third-party crates and `unsafe` to the modules that own them.
+
+use super::syntax::{code_only, identifier, line_of, split_tests, words};
+use super::tree::{crate_of, is_shipped, is_test_file, module_of};
+
+/// Modules whose results depend only on their arguments.
+const PURE: &[&str] = &[
+    "error", "types", "config", "rows", "vector", "filter", "index", "lsm", "query", "format",
+    "text",
+];
+
+/// Names banned from pure modules: IO, clocks, randomness, the environment.
+const IMPURE: &[&str] = &[
+    "tokio",
+    "object_store",
+    "axum",
+    "prometheus",
+    "tracing",
+    "getrandom",
+    "reqwest",
+    "SystemTime",
+    "Instant",
+    "Utc::now",
+    "Local::now",
+    "Uuid::new_v4",
+    "std::env",
+    "std::fs",
+    "TcpStream",
+    "TcpListener",
+    "UdpSocket",
+];
+
+/// Impure names allowed in tests, which read samples and write temporary files.
+const IMPURE_IN_TESTS: &[&str] = &["std::env", "std::fs"];
+
+/// Exceptions to [`IMPURE`]: file, name, reason.
+const IMPURE_ALLOWED: &[(&str, &str, &str)] = &[
+    (
+        "src/engine/config/load.rs",
+        "std::env",
+        "reads the environment; only `cli` calls it",
+    ),
+    (
+        "src/engine/config/load.rs",
+        "std::fs",
+        "reads the configuration file; only `cli` calls it",
+    ),
+];
+
+/// Restricted names: the name, the modules that may use it, the advice for all others.
+const EXCLUSIVE: &[(&str, &[&str], &str)] = &[
+    ("object_store", &["store"], "use `store::Bucket`"),
+    (
+        "StatusCode",
+        &["http"],
+        "return an `Error` with its kind; `http` maps kinds",
+    ),
+    ("axum", &["http"], "keep HTTP in `http`"),
+    ("hyper_util", &["http"], "keep HTTP in `http`"),
+    (
+        "config::load",
+        &["config", "cli"],
+        "take `Settings` as an argument",
+    ),
+    ("clap", &["cli"], "take `Settings` as an argument"),
+];
+
+/// Folders that may contain `unsafe`.
+const UNSAFE_FOLDERS: &[&str] = &["src/core/vector/kernel/"];
+
+/// Other files that may contain `unsafe`, with the reason.
+const UNSAFE_FILES: &[(&str, &str)] = &[(
+    "src/engine/runtime/allocator.rs",
+    "calls mimalloc and `madvise`",
+)];
+
+/// Checks that pure modules use no impure name.
+pub(crate) fn check_pure(path: &str, text: &str) -> Vec<String> {
+    let Some(module) = module_of(path).filter(|module| PURE.contains(module)) else {
+        return Vec::new();
+    };
+    let code = code_only(text);
+    let (shipped, _) = split_tests(&code);
+    let mut violations = Vec::new();
+    for name in IMPURE {
+        let for_tests = IMPURE_IN_TESTS.contains(name);
+        let exempt = (for_tests && is_test_file(path))
+            || IMPURE_ALLOWED
+                .iter()
+                .any(|(file, word, _)| *file == path && word == name);
+        let part = if for_tests { &shipped } else { &code };
+        for at in words(part, name).into_iter().filter(|_| !exempt) {
+            violations.push(format!(
+                "{path}:{}: pure module `{module}` names `{name}`",
+                line_of(&code, at)
+            ));
+        }
+    }
+    violations
+}
+
+/// Checks that restricted names appear only in the modules that own them.
+pub(crate) fn check_exclusive(path: &str, text: &str) -> Vec<String> {
+    let Some(module) = module_of(path) else {
+        return Vec::new();
+    };
+    let code = code_only(text);
+    let mut violations = Vec::new();
+    for (name, owners, instead) in EXCLUSIVE {
+        if owners.contains(&module) {
+            continue;
+        }
+        for at in words(&code, name) {
+            violations.push(format!(
+                "{path}:{}: only {owners:?} may name `{name}`: {instead}",
+                line_of(&code, at)
+            ));
+        }
+    }
+    violations
+}
+
+/// Checks that `unsafe` appears only in the listed files.
+pub(crate) fn check_unsafe(path: &str, text: &str) -> Vec<String> {
+    let allowed = UNSAFE_FOLDERS.iter().any(|folder| path.starts_with(folder))
+        || UNSAFE_FILES.iter().any(|(file, _)| *file == path);
+    if allowed {
+        return Vec::new();
+    }
+    let code = code_only(text);
+    words(&code, "unsafe")
+        .into_iter()
+        .map(|at| {
+            format!(
+                "{path}:{}: `unsafe` outside {UNSAFE_FOLDERS:?}",
+                line_of(&code, at)
+            )
+        })
+        .collect()
+}
+
+/// Checks that each `select!` in the engine is `biased`, except in `runtime`.
+///
+/// An unbiased one polls its branches in random order, so a simulation could not be replayed from its seed.
+pub(crate) fn check_select(path: &str, text: &str) -> Vec<String> {
+    if !is_shipped(path) || crate_of(path) != Some("engine") || module_of(path) == Some("runtime") {
+        return Vec::new();
+    }
+    let (code, _) = split_tests(&code_only(text));
+    let mut violations = Vec::new();
+    for at in words(&code, "select!") {
+        let body = code[at..].split_once(['{', '(', '[']);
+        if body.is_none_or(|(_, body)| identifier(body) != "biased") {
+            let line = line_of(&code, at);
+            violations.push(format!("{path}:{line}: `select!` without `biased;`"));
+        }
+    }
+    violations
+}
+
+#[test]
+fn clock_and_runtime_in_a_pure_module_are_found() {
+    let text = "use std::time::SystemTime;\n#[tokio::test]\nasync fn f() {}\n";
+    assert_eq!(check_pure("src/core/vector/metric.rs", text).len(), 2);
+    assert_eq!(check_pure("src/engine/store/mod.rs", text), [""; 0]);
+    let text = "// tokio is not used here\nlet tokios = 1;\n";
+    assert_eq!(check_pure("src/core/vector/metric.rs", text), [""; 0]);
+}
+
+#[test]
+fn environment_outside_the_loader_is_found() {
+    let text = "let home = std::env::var(name);\n";
+    assert_eq!(check_pure("src/engine/config/sections.rs", text).len(), 1);
+    assert_eq!(check_pure("src/engine/config/load.rs", text), [""; 0]);
+    assert_eq!(check_pure("src/engine/config/tests.rs", text), [""; 0]);
+    let inline = format!("#[cfg(test)]\nmod tests {{\n    {text}}}\n");
+    assert_eq!(check_pure("src/core/format/wal.rs", &inline), [""; 0]);
+}
+
+#[test]
+fn exclusive_names_are_found() {
+    let text = "use object_store::path::Path;\n";
+    assert_eq!(check_exclusive("src/engine/wal/append.rs", text).len(), 1);
+    assert_eq!(check_exclusive("src/engine/store/s3.rs", text), [""; 0]);
+    let text = "fn f() -> StatusCode {}\n";
+    assert_eq!(check_exclusive("src/engine/wal/mod.rs", text).len(), 1);
+    assert_eq!(check_exclusive("src/server/http/error.rs", text), [""; 0]);
+}
+
+#[test]
+fn unsafe_outside_the_kernels_is_found() {
+    let text = "fn f() { unsafe { g() } }\n";
+    assert_eq!(check_unsafe("src/engine/store/local.rs", text).len(), 1);
+    assert_eq!(
+        check_unsafe("src/core/vector/kernel/x86_64.rs", text),
+        [""; 0]
+    );
+    let text = "#![deny(unsafe_code)] // unsafe is confined\n";
+    assert_eq!(check_unsafe("src/server/lib.rs", text), [""; 0]);
+}
+
+#[test]
+fn unbiased_select_in_the_engine_is_found() {
+    let path = "src/engine/wal/append.rs";
+    let unbiased = "tokio::select! {\n    // biased;\n    () = a => {}\n}\n";
+    assert_eq!(check_select(path, unbiased).len(), 1);
+    let biased = "select! {\n    // Shutdown first.\n    biased;\n    () = a => {}\n}\n";
+    assert_eq!(check_select(path, biased), [""; 0]);
+    let inline = format!("#[cfg(test)]\nmod tests {{\n{unbiased}}}\n");
+    assert_eq!(check_select(path, &inline), [""; 0]);
+    for exempt in [
+        "src/engine/runtime/shutdown.rs",
+        "src/engine/wal/tests.rs",
+        "src/server/http/mod.rs",
+    ] {
+        assert_eq!(check_select(exempt, unbiased), [""; 0]);
+    }
+}

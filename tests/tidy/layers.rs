@@ -1,0 +1,267 @@
+//! Layers: the dependencies allowed between top-level modules.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::syntax::{
+    closing, code_only, declarations, identifier, inherent_impls, line_of, split_tests, words,
+};
+use super::tree::{self, Tree, crate_of, is_example, is_shipped, is_test_file, module_of};
+
+/// Modules from the bottom up, and their allowed imports. Modules of the same row may not import each other.
+#[rustfmt::skip]
+const LAYERS: &[(&str, &str)] = &[
+    // Foundations
+    ("sequence",         ""),
+    ("error",            "sequence"),
+    ("types",            "sequence error"),
+    ("config",           "BASE"),
+    // Algorithms and formats
+    ("rows vector text", "BASE"),
+    ("filter",           "BASE rows text"),
+    ("files",            "BASE rows"),
+    ("index",            "BASE rows filter"),
+    ("lsm",              "BASE rows"),
+    ("query",            "BASE rows text vector index filter"),
+    ("format",           "BASE rows text vector index lsm"),
+    // IO
+    ("telemetry",        "BASE config"),
+    ("runtime",          "BASE config telemetry"),
+    ("store",            "BASE config telemetry runtime"),
+    // Storage
+    ("STORAGE",          "CORE IO"),
+    // Engine
+    ("namespace access", "CORE IO STORAGE"),
+    ("background",       "CORE IO STORAGE namespace"),
+    // Server. `http` needs `runtime` for the memory permits of request bodies, and `text` for highlights.
+    ("http",             "BASE ENGINE config telemetry runtime text filter query files access"),
+    ("cli",              "CORE IO STORAGE ENGINE files access http"),
+];
+
+/// Abbreviations for sets of modules in [`LAYERS`].
+#[rustfmt::skip]
+const GROUPS: &[(&str, &str)] = &[
+    ("BASE",    "error types"),
+    ("CORE",    "BASE rows vector text filter index lsm query format"),
+    ("IO",      "config telemetry runtime store"),
+    ("STORAGE", "wal manifest segment"),
+    ("ENGINE",  "namespace background"),
+];
+
+/// The modules in a list of modules and groups.
+fn expand(names: &str) -> Vec<&str> {
+    let members = |name| match GROUPS.iter().find(|(group, _)| *group == name) {
+        Some((_, members)) => expand(members),
+        None => vec![name],
+    };
+    names.split_whitespace().flat_map(members).collect()
+}
+
+/// The module's row in [`LAYERS`].
+fn layer_of(module: &str) -> Option<usize> {
+    LAYERS
+        .iter()
+        .position(|(modules, _)| expand(modules).contains(&module))
+}
+
+/// Checks that imports follow [`LAYERS`]. Tests may import any lower layer to build their fixtures.
+pub(crate) fn check_imports(path: &str, text: &str) -> Vec<String> {
+    let is_root = |module: &str| matches!(module, "lib" | "main") || is_example(path);
+    let Some(module) = module_of(path).filter(|module| !is_root(module)) else {
+        return Vec::new();
+    };
+    let Some(layer) = layer_of(module) else {
+        return vec![format!(
+            "{path}: `{module}` has no layer: add it to the table"
+        )];
+    };
+    let imports = expand(LAYERS[layer].1);
+    let (shipped, tests) = split_tests(&code_only(text));
+    let mut violations = Vec::new();
+    for (part, is_test) in [(&shipped, is_test_file(path)), (&tests, true)] {
+        for (name, line) in named_modules(path, part) {
+            let Some(target) = layer_of(name) else {
+                continue;
+            };
+            let allowed = name == module || imports.contains(&name) || (is_test && target < layer);
+            if !allowed {
+                violations.push(format!("{path}:{line}: `{module}` may not import `{name}`"));
+            }
+        }
+    }
+    violations
+}
+
+/// Checks that each inherent `impl` in shipped code is in the top-level module that defines its type.
+///
+/// Calling a method needs no import, so an `impl` elsewhere would hide a dependency from [`check_imports`]. Types are
+/// matched by name within their crate.
+pub(crate) fn check_impls(files: &Tree) -> Vec<String> {
+    let sources: Vec<_> = files
+        .iter()
+        .filter(|(path, _)| is_shipped(path))
+        .filter_map(|(path, text)| Some((path, module_of(path)?, split_tests(&code_only(text)).0)))
+        .collect();
+    let mut definitions: BTreeMap<_, BTreeSet<&str>> = BTreeMap::new();
+    for (path, module, code) in &sources {
+        for (name, _) in declarations(code, &["struct", "enum", "union", "trait"]) {
+            definitions
+                .entry((crate_of(path), name))
+                .or_default()
+                .insert(module);
+        }
+    }
+    let mut violations = Vec::new();
+    for (path, module, code) in &sources {
+        for (name, at) in inherent_impls(code) {
+            let owners = definitions.get(&(crate_of(path), name));
+            if let Some(owners) = owners.filter(|owners| !owners.contains(module)) {
+                let line = line_of(code, at);
+                violations.push(format!(
+                    "{path}:{line}: `impl {name}` belongs in {owners:?}"
+                ));
+            }
+        }
+    }
+    violations
+}
+
+/// Top-level modules that `code` names, with their lines: `crate::a`, `crate::{a, b}`, `super::..::a`.
+fn named_modules<'a>(path: &str, code: &'a str) -> Vec<(&'a str, usize)> {
+    let mut found = Vec::new();
+    for at in words(code, "crate") {
+        if let Some(rest) = code[at + "crate".len()..].strip_prefix("::") {
+            let line = line_of(code, at);
+            found.extend(first_names(rest).into_iter().map(|name| (name, line)));
+        }
+    }
+    for at in words(code, "super") {
+        if code[..at].ends_with("super::") {
+            continue;
+        }
+        let chain = &code[at..];
+        let supers = chain
+            .split("::")
+            .take_while(|part| *part == "super")
+            .count();
+        if supers == depth_of(path) {
+            let line = line_of(code, at);
+            let rest = &chain[supers * "super::".len()..];
+            found.extend(first_names(rest).into_iter().map(|name| (name, line)));
+        }
+    }
+    found
+}
+
+/// The number of `super` steps from the module in `path` to the crate root.
+fn depth_of(path: &str) -> usize {
+    let inner = path.trim_start_matches("src/").trim_end_matches(".rs");
+    inner.split('/').filter(|part| *part != "mod").count() - 1
+}
+
+/// The first names of a path tail: `a::b` gives `a`; `{a::b, c}` gives `a`, `c`.
+fn first_names(rest: &str) -> Vec<&str> {
+    if !rest.trim_start().starts_with('{') {
+        return vec![identifier(rest)];
+    }
+    let rest = rest.trim_start();
+    let inner = &rest[1..closing(rest.as_bytes()) - 1];
+    let (mut names, mut depth, mut start) = (Vec::new(), 0_i32, 0);
+    for (at, byte) in inner.bytes().enumerate() {
+        match byte {
+            b'{' => depth += 1,
+            b'}' => depth -= 1,
+            b',' if depth == 0 => {
+                names.push(identifier(&inner[start..at]));
+                start = at + 1;
+            }
+            _ => {}
+        }
+    }
+    names.push(identifier(&inner[start..]));
+    names
+}
+
+#[test]
+fn table_names_each_module_once_and_points_downwards() {
+    let mut below = BTreeSet::new();
+    for (modules, imports) in LAYERS {
+        for import in expand(imports) {
+            assert!(
+                below.contains(import),
+                "`{import}` is not below `{modules}`"
+            );
+        }
+        for module in expand(modules) {
+            assert!(below.insert(module), "`{module}` is listed twice");
+        }
+    }
+}
+
+#[test]
+fn upward_import_is_found() {
+    let found = check_imports("src/core/lsm/state.rs", "use crate::store::Bucket;\n");
+    assert_eq!(
+        found,
+        ["src/core/lsm/state.rs:1: `lsm` may not import `store`"]
+    );
+}
+
+#[test]
+fn sideways_import_in_a_group_is_found() {
+    let text = "use crate::{\n    error::{Error, Result},\n    manifest::load,\n};\n";
+    assert_eq!(check_imports("src/engine/wal/append.rs", text).len(), 1);
+    let text = "use crate::{error::Error, store::Bucket, types};\n";
+    assert_eq!(check_imports("src/engine/wal/append.rs", text), [""; 0]);
+}
+
+#[test]
+fn path_in_code_and_by_super_is_found() {
+    let text = "fn f() { crate::http::router() }\n";
+    assert_eq!(check_imports("src/engine/wal/mod.rs", text).len(), 1);
+    let text = "use super::super::store::Bucket;\n";
+    assert_eq!(check_imports("src/core/filter/eval.rs", text).len(), 1);
+    assert_eq!(
+        check_imports("src/core/filter/eval.rs", "use super::store;\n"),
+        [""; 0]
+    );
+}
+
+#[test]
+fn comments_and_strings_are_not_imports() {
+    let text = "// crate::store\n/* crate::wal */\nconst A: &str = \"crate::http\";\n";
+    assert_eq!(check_imports("src/core/lsm/mod.rs", text), [""; 0]);
+}
+
+#[test]
+fn tests_may_import_only_lower_layers() {
+    let inline = "#[cfg(test)]\nmod tests {\n    use crate::store::Bucket;\n}\n";
+    assert_eq!(check_imports("src/server/http/mod.rs", inline), [""; 0]);
+    assert_eq!(
+        check_imports("src/server/http/tests.rs", "use crate::store::Bucket;\n"),
+        [""; 0]
+    );
+    assert_eq!(check_imports("src/core/lsm/mod.rs", inline).len(), 1);
+    let shipped = "use crate::store::Bucket;\n";
+    assert_eq!(check_imports("src/server/http/mod.rs", shipped).len(), 1);
+}
+
+#[test]
+fn module_without_a_layer_is_found() {
+    assert_eq!(check_imports("src/core/helpers/mod.rs", "").len(), 1);
+}
+
+#[test]
+fn impl_outside_the_defining_module_is_found() {
+    let files = tree::of(&[
+        ("src/engine/store/mod.rs", "pub struct Bucket;"),
+        ("src/engine/store/list.rs", "impl Bucket {}"),
+        ("src/engine/segment/mod.rs", "enum Bucket {} impl Bucket {}"),
+        ("src/engine/wal/mod.rs", "impl Log for Bucket {}"),
+        ("src/engine/wal/tests.rs", "struct Bucket; impl Bucket {}"),
+        ("src/engine/wal/append.rs", "\nimpl Bucket {}"),
+    ]);
+    assert_eq!(
+        check_impls(&files),
+        [r#"src/engine/wal/append.rs:2: `impl Bucket` belongs in {"segment", "store"}"#]
+    );
+}
