@@ -19,13 +19,15 @@ pub struct Vectors {
     rows: u64,
 }
 
-/// The binary layout of a row.
+/// The binary layout of a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Form {
     dims: usize,
     number: Number,
     /// Size of the dimension count that precedes each row, in bytes.
     prefix: usize,
+    /// The row count that the header declares; 0 without a header.
+    rows: u64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -79,6 +81,10 @@ impl Vectors {
         }
         if n_rows == 0 {
             return match self.waiting.len() {
+                0 if self.rows < form.rows => Err(Error::invalid(format!(
+                    "the file is truncated: expected {} vectors, found {}",
+                    form.rows, self.rows
+                ))),
                 0 => Ok(None),
                 found => Err(Error::invalid(format!(
                     "the file is truncated at vector {}: expected {row_bytes} bytes, found {found}",
@@ -123,6 +129,10 @@ impl Vectors {
                 false => Ok(None),
             };
         }
+        let incomplete = || match is_over {
+            true => Err(Error::invalid("the header of the .npy file is truncated")),
+            false => Ok(None),
+        };
         let form = match self.waiting.starts_with(NPY_MAGIC) {
             true => {
                 let is_short = self.waiting[6] == 1;
@@ -131,7 +141,7 @@ impl Vectors {
                         NPY_PREFIX,
                         usize::from(u16::from_le_bytes(array(&self.waiting[8..10]))),
                     ),
-                    false if self.waiting.len() < NPY_PREFIX + 2 => return Ok(None),
+                    false if self.waiting.len() < NPY_PREFIX + 2 => return incomplete(),
                     false => {
                         let length = u32::from_le_bytes(array(&self.waiting[8..12]));
                         (NPY_PREFIX + 2, length as usize)
@@ -141,7 +151,7 @@ impl Vectors {
                     return Err(Error::invalid("the header of the .npy file is damaged"));
                 }
                 if self.waiting.len() < start + length {
-                    return Ok(None);
+                    return incomplete();
                 }
                 let header = String::from_utf8_lossy(&self.waiting[start..start + length]);
                 let form = npy(&header)?;
@@ -152,6 +162,7 @@ impl Vectors {
                 dims: u32::from_le_bytes(array(&self.waiting[..4])) as usize,
                 number: Number::F32,
                 prefix: 4,
+                rows: 0,
             },
         };
         if !(1..=limits::VECTOR_DIMS_MAX).contains(&form.dims) {
@@ -193,10 +204,11 @@ fn npy(header: &str) -> Result<Form> {
         .collect();
     let is_by_row = of("fortran_order").is_some_and(|rest| rest.starts_with("False"));
     match shape.as_slice() {
-        [_, dims] if is_by_row => Ok(Form {
+        [rows, dims] if is_by_row => Ok(Form {
             dims: *dims,
             number,
             prefix: 0,
+            rows: *rows as u64,
         }),
         _ => Err(Error::invalid(format!(
             "shape of the .npy file: expected two axes in row-major order, found {shape:?}: save `numpy.ascontiguousarray(...)`"
@@ -236,6 +248,21 @@ mod tests {
             numbers,
         ]
         .concat()
+    }
+
+    #[test]
+    fn npy_cut_anywhere_is_refused() {
+        let v1 = npy_file("<f4", "(3, 2)", &[0; 24]);
+        // Version 2 has a four-byte header length.
+        let v2 = [NPY_MAGIC, &[2, 0], &v1[8..10], &[0, 0], &v1[10..]].concat();
+        for file in [v1, v2] {
+            assert_eq!(read(&file, 7).expect("a whole file").len(), 3);
+            for length in 1..file.len() {
+                assert!(read(&file[..length], 7).is_err(), "cut at {length}");
+            }
+        }
+        let empty = npy_file("<f4", "(0, 2)", &[]);
+        assert_eq!(read(&empty, 7).expect("an empty array"), []);
     }
 
     #[test]
