@@ -10,7 +10,9 @@ use futures::FutureExt;
 
 use super::error::Problem;
 use super::extract::{Caller, OPEN, StartTime};
-use super::{AppState, BULK, NAMESPACE, QUERY, SCHEMA, SERVED, unserved};
+use super::{
+    AppState, BULK, COMPACTION, METADATA_V1, NAMESPACE, QUERY, SCHEMA, SERVED, UNDELETE, unserved,
+};
 use crate::error::Error;
 use crate::runtime::clock::within_ms;
 use crate::telemetry::metrics::known_method;
@@ -83,8 +85,11 @@ impl RequestInfo {
 
     /// Whether a cancelled request may have taken effect.
     fn changes(&self) -> bool {
-        let post_or_delete = self.method == Method::POST || self.method == Method::DELETE;
-        post_or_delete && matches!(self.route, NAMESPACE | SCHEMA)
+        !self.method.is_safe()
+            && matches!(
+                self.route,
+                NAMESPACE | SCHEMA | METADATA_V1 | COMPACTION | UNDELETE
+            )
     }
 
     fn timed_out(&self, limit_ms: u64) -> Error {
@@ -230,4 +235,36 @@ fn panicked(panic: &(dyn std::any::Any + Send)) -> Error {
         .unwrap_or("no message");
     Error::internal("internal error: the request hit a bug in this server")
         .with_source(format!("a handler panicked: {text}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::error::ErrorKind::{OutcomeUnknown, Unavailable};
+
+    #[test]
+    fn timeout_of_a_mutation_has_an_unknown_outcome() {
+        for (method, route, kind) in [
+            (Method::POST, NAMESPACE, OutcomeUnknown),
+            (Method::DELETE, NAMESPACE, OutcomeUnknown),
+            (Method::POST, SCHEMA, OutcomeUnknown),
+            (Method::POST, UNDELETE, OutcomeUnknown),
+            (Method::PATCH, METADATA_V1, OutcomeUnknown),
+            (Method::PUT, COMPACTION, OutcomeUnknown),
+            (Method::POST, QUERY, Unavailable),
+            (Method::GET, SCHEMA, Unavailable),
+            (Method::GET, METADATA_V1, Unavailable),
+            (Method::HEAD, COMPACTION, Unavailable),
+        ] {
+            let request = RequestInfo {
+                request_id: String::new(),
+                method: method.clone(),
+                route,
+                namespace: String::new(),
+                caller: Caller::default(),
+                span: Span::default(),
+            };
+            assert_eq!(request.timed_out(1).kind(), kind, "{method} {route}");
+        }
+    }
 }
