@@ -10,21 +10,8 @@ use super::{app, request, send};
 const COPY: &str = "docs/openapi.json";
 
 #[tokio::test]
-#[expect(
-    clippy::disallowed_methods,
-    reason = "a switch of this test, no setting"
-)]
 async fn description_served_is_the_one_checked_in() {
-    let text = elacsym::http::openapi_text();
-    if std::env::var_os("ELACSYM_TEST_WRITE_GOLDEN").is_some() {
-        std::fs::write(COPY, &text).expect("the copy is written");
-    }
-    let copy = std::fs::read_to_string(COPY).unwrap_or_default();
-    assert!(
-        copy == text,
-        "docs/openapi.json is not what is served: write it by \
-         `ELACSYM_TEST_WRITE_GOLDEN=1 cargo test --test api description_served`"
-    );
+    let copy = std::fs::read_to_string(COPY).expect("the copy is readable");
     let app = app(&[super::DIGEST]).await;
     let (status, _, served) = send(&app, request("GET", "/openapi.json", "")).await;
     assert_eq!(status.as_u16(), 200);
@@ -47,6 +34,9 @@ fn check(root: &Value, schema: &Value, value: &Value, at: &str) -> Result<(), St
         "maximum",
         "description",
     ];
+    if *schema == true {
+        return Ok(());
+    }
     let schema = schema.as_object().ok_or(format!("{at}: no schema"))?;
     if let Some(word) = schema.keys().find(|word| !known.contains(&word.as_str())) {
         return Err(format!("{at}: the test does not know `{word}`"));
@@ -73,9 +63,17 @@ fn check(root: &Value, schema: &Value, value: &Value, at: &str) -> Result<(), St
         "null" => value.is_null(),
         _ => false,
     };
-    if let Some(kind) = schema.get("type").and_then(Value::as_str)
-        && !is_of(kind)
-    {
+    let kinds = schema.get("type").map(|kind| {
+        kind.as_array()
+            .map_or(std::slice::from_ref(kind), Vec::as_slice)
+    });
+    let kinds: Vec<&str> = kinds
+        .into_iter()
+        .flatten()
+        .filter_map(Value::as_str)
+        .collect();
+    if !kinds.is_empty() && !kinds.iter().copied().any(is_of) {
+        let kind = kinds.join(" or ");
         return Err(format!("{at}: expected {kind}, found {value}"));
     }
     if let Some(words) = schema.get("enum").and_then(Value::as_array)

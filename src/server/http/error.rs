@@ -5,9 +5,9 @@ use std::sync::Arc;
 use axum::Json;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use serde_json::{Map, Value, json};
 
-use crate::error::{Code, Error, ErrorKind, Fact};
+use super::dto::status::ErrorReply;
+use crate::error::{Code, Error, ErrorKind};
 
 /// Clients of the API retry by status unless this header says otherwise.
 const SHOULD_RETRY: HeaderName = HeaderName::from_static("x-should-retry");
@@ -39,24 +39,10 @@ impl Problem {
         &self.error
     }
 
-    /// The standard error body.
-    pub(super) fn body(&self, request_id: &str) -> Value {
-        let details = self.error.facts().iter().map(Fact::entry);
-        let details: Map<String, Value> = details
-            .map(|(key, value)| (key.to_owned(), json!(value.to_string())))
-            .collect();
-        json!({
-            "status": "error",
-            "error": self.error.message(),
-            "type": self.error.code().name(),
-            "details": details,
-            "request_id": request_id,
-        })
-    }
-
     /// Builds the response, keeping existing `headers` such as `Allow`.
     pub(super) fn render(&self, request_id: &str, headers: HeaderMap) -> Response {
-        let mut response = (self.status, Json(self.body(request_id))).into_response();
+        let body = ErrorReply::new(&self.error, request_id);
+        let mut response = (self.status, Json(body)).into_response();
         for (name, value) in &headers {
             if *name != header::CONTENT_LENGTH && *name != header::CONTENT_TYPE {
                 response.headers_mut().insert(name, value.clone());

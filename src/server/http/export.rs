@@ -1,9 +1,12 @@
 //! The legacy export endpoint: columnar pages of documents, all as of one seq.
 
+use std::collections::BTreeMap;
+
 use axum::Json;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
-use serde_json::{Map, Value, json};
+use serde::Serialize;
+use serde_json::{Value, json};
 
 use super::AppState;
 use super::dto::query::parse_query;
@@ -18,6 +21,20 @@ use crate::runtime::Meter;
 const PAGE_ROWS: usize = 1_000;
 /// Memory limit for parsing the generated query.
 const QUERY_BYTES_MAX: u64 = 1 << 20;
+
+/// A page of documents, as columns of equal length.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(super) struct Export {
+    /// The values of each attribute; null where a document has none.
+    attributes: BTreeMap<String, Vec<Value>>,
+    /// The document ids, in ascending order.
+    ids: Vec<Value>,
+    /// The cursor of the next page; null on the last page.
+    next_cursor: Option<String>,
+    /// The values of the attribute `vector`.
+    vectors: Vec<Value>,
+}
 
 /// `GET /v1/namespaces/{ns}`, and `GET /v1/vectors/{ns}` for the pages that follow.
 pub(super) async fn export(
@@ -46,7 +63,7 @@ pub(super) async fn export(
 }
 
 /// Transposes the rows of a query response into columns.
-fn columns(answer: &[u8]) -> Result<Value> {
+fn columns(answer: &[u8]) -> Result<Export> {
     let mut answer: Value = serde_json::from_slice(answer).map_err(|error| {
         Error::internal("the query response is not valid JSON").with_source(error)
     })?;
@@ -56,7 +73,7 @@ fn columns(answer: &[u8]) -> Result<Value> {
     };
     let n_rows = rows.len();
     let (mut ids, mut vectors) = (Vec::with_capacity(n_rows), Vec::with_capacity(n_rows));
-    let mut attributes = Map::new();
+    let mut attributes = BTreeMap::new();
     for (at, row) in rows.into_iter().enumerate() {
         let Value::Object(row) = row else { continue };
         let mut vector = Value::Null;
@@ -67,13 +84,18 @@ fn columns(answer: &[u8]) -> Result<Value> {
                 "$dist" => {}
                 _ => {
                     let column = attributes.entry(name);
-                    let column = column.or_insert_with(|| json!(vec![Value::Null; n_rows]));
+                    let column = column.or_insert_with(|| vec![Value::Null; n_rows]);
                     column[at] = value;
                 }
             }
         }
         vectors.push(vector);
     }
-    let next = answer["next_cursor"].take();
-    Ok(json!({"ids": ids, "vectors": vectors, "attributes": attributes, "next_cursor": next}))
+    let next_cursor = answer["next_cursor"].as_str().map(str::to_owned);
+    Ok(Export {
+        attributes,
+        ids,
+        next_cursor,
+        vectors,
+    })
 }

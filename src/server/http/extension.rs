@@ -5,11 +5,15 @@ use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use serde_json::{Value, json};
 
 use super::AppState;
 use super::body::Payload;
-use super::dto::compaction::{compacted_view, compaction_view, parse_compaction, stats_view};
+use super::dto::compaction::{
+    CompactionConfig, CompactionReply, FlushReply, OperationHandle, OperationState,
+    OperationStatus, parse_compaction,
+};
+use super::dto::stats::StatsReply;
+use super::dto::status::Status;
 use super::error::Problem;
 use super::extract::{Namespace, StartTime};
 use crate::error::Error;
@@ -30,12 +34,12 @@ pub(super) async fn flush(
         FlushOutcome::Done(seq) => (true, seq),
         FlushOutcome::Nothing(seq) => (false, seq),
     };
-    let reply = json!({
-        "status": "OK",
-        "triggered": triggered,
-        "flushed_seq": seq.0,
-        "duration_ms": started.elapsed_ms(&state),
-    });
+    let reply = FlushReply {
+        duration_ms: started.elapsed_ms(&state),
+        flushed_seq: seq.0,
+        status: "OK",
+        triggered,
+    };
     Ok(Json(reply).into_response())
 }
 
@@ -62,7 +66,10 @@ pub(super) async fn compact(
         wait_ms => within_ms(wait_ms, operation.ended()).await,
     };
     let Some(ended) = ended else {
-        let reply = json!({"status": "running", "token": operation.token()});
+        let reply = OperationHandle {
+            status: OperationState::Running,
+            token: operation.token(),
+        };
         return Ok((StatusCode::ACCEPTED, Json(reply)).into_response());
     };
     Ok(Json(outcome_of(&ended)?).into_response())
@@ -78,22 +85,26 @@ pub(super) async fn operation(
     })?;
     let name = NamespaceName::parse(&name)?;
     let operation = state.engine.operation(&name, &token)?;
-    let start_time = operation.began_at.to_rfc3339();
-    let reply = match operation.has_ended() {
-        None => json!({"status": "running", "start_time": start_time}),
-        Some(ended) => json!({
-            "status": "finished",
-            "start_time": start_time,
-            "finish_time": ended.at.to_rfc3339(),
-            "result": outcome_of(&ended)?,
-        }),
+    let (status, finish_time, result) = match operation.has_ended() {
+        None => (OperationState::Running, None, None),
+        Some(ended) => (
+            OperationState::Finished,
+            Some(ended.at.to_rfc3339()),
+            Some(outcome_of(&ended)?),
+        ),
+    };
+    let reply = OperationStatus {
+        finish_time,
+        result,
+        start_time: operation.began_at.to_rfc3339(),
+        status,
     };
     Ok(Json(reply).into_response())
 }
 
-fn outcome_of(ended: &OperationOutcome) -> Result<Value, Error> {
+fn outcome_of(ended: &OperationOutcome) -> Result<CompactionReply, Error> {
     match &ended.outcome {
-        Ok(compacted) => Ok(compacted_view(compacted)),
+        Ok(compacted) => Ok(compacted.into()),
         Err(error) => Err(error.duplicate()),
     }
 }
@@ -104,7 +115,7 @@ pub(super) async fn undelete(
     Namespace(name): Namespace,
 ) -> Result<Response, Problem> {
     state.engine.undelete(&name).await?;
-    Ok(Json(json!({"status": "OK"})).into_response())
+    Ok(Json(Status::OK).into_response())
 }
 
 /// `GET /v1/namespaces/{ns}/config/compaction`: the compaction settings.
@@ -113,7 +124,7 @@ pub(super) async fn compaction(
     Namespace(name): Namespace,
 ) -> Result<Response, Problem> {
     let stats = state.engine.stats(&name).await?;
-    Ok(Json(compaction_view(&stats.compaction)).into_response())
+    Ok(Json(CompactionConfig::from(&stats.compaction)).into_response())
 }
 
 /// `PUT /v1/namespaces/{ns}/config/compaction`: updates the settings and returns them in full.
@@ -135,7 +146,7 @@ pub(super) async fn stats(
     Namespace(name): Namespace,
 ) -> Result<Response, Problem> {
     let stats = state.engine.stats(&name).await?;
-    Ok(Json(stats_view(&stats)).into_response())
+    Ok(Json(StatsReply::from(&stats)).into_response())
 }
 
 /// Parses a route's only query parameter, a boolean that defaults to false.

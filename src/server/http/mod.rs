@@ -1,10 +1,12 @@
 //! The HTTP edge: routes to handlers, bodies to typed requests, errors to status codes.
 //!
 //! Owns: the route table, request ids, authentication, body limits, turbopuffer's vocabulary. Must not know: the store, the log,
-//! segments; a handler calls the engine once. Read [`router`] first, then `v2.rs`; errors become responses only in `error.rs`.
+//! segments; a handler calls the engine once. Read [`router`] first, then `data_plane.rs`; errors become responses only in
+//! `error.rs`.
 
 mod body;
 mod bulk;
+mod data_plane;
 mod dto;
 mod error;
 mod export;
@@ -17,7 +19,6 @@ mod process;
 mod region;
 mod serve;
 mod unserved;
-mod v2;
 
 use std::sync::Arc;
 
@@ -120,7 +121,7 @@ pub(super) const SERVED: [&str; 26] = [
 
 /// The OpenAPI document as checked in at `docs/openapi.json`.
 pub fn openapi_text() -> String {
-    format!("{:#}\n", openapi::document())
+    openapi::DOCUMENT.to_owned()
 }
 
 /// Minimum response size for compression; smaller ones already fit in a packet.
@@ -137,17 +138,26 @@ pub fn router(app: App) -> Router {
         .route(HEALTH, get(process::health))
         .route(METRICS, get(process::metrics))
         .route(OPENAPI, get(openapi::serve))
-        .route(NAMESPACES, get(v2::list))
-        .route(NAMESPACE, post(v2::write).delete(v2::delete))
-        .route(QUERY, post(v2::query))
-        .route(EXPLAIN, post(v2::explain))
-        .route(RECALL, post(v2::recall))
-        .route(SCHEMA, get(v2::schema).post(v2::update_schema))
-        .route(METADATA_V1, get(v2::metadata_v1).patch(v2::update_metadata))
-        .route(METADATA_V2, get(v2::metadata_v2))
-        .route(WARM, get(v2::warm))
-        .route(WARM_CACHE, get(v2::warm))
-        .route(PURGE_CACHE, get(v2::purge_cache))
+        .route(NAMESPACES, get(data_plane::list))
+        .route(
+            NAMESPACE,
+            post(data_plane::write).delete(data_plane::delete),
+        )
+        .route(QUERY, post(data_plane::query))
+        .route(EXPLAIN, post(data_plane::explain))
+        .route(RECALL, post(data_plane::recall))
+        .route(
+            SCHEMA,
+            get(data_plane::schema).post(data_plane::update_schema),
+        )
+        .route(
+            METADATA_V1,
+            get(data_plane::metadata_v1).patch(data_plane::update_metadata),
+        )
+        .route(METADATA_V2, get(data_plane::metadata_v2))
+        .route(WARM, get(data_plane::warm))
+        .route(WARM_CACHE, get(data_plane::warm))
+        .route(PURGE_CACHE, get(data_plane::purge_cache))
         .route(FLUSH, post(extension::flush))
         .route(COMPACT, post(extension::compact))
         .route(OPERATION, get(extension::operation))

@@ -4,24 +4,87 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use serde_json::json;
+use serde::Serialize;
 
 use super::AppState;
+use super::dto::status::Status;
 use super::error::Problem;
 use crate::error::Error;
 use crate::telemetry::metrics::usage;
 
 /// 200 as long as the process responds.
 pub(super) async fn live() -> Response {
-    Json(json!({"status": "OK"})).into_response()
+    Json(Status::OK).into_response()
 }
 
 /// 200 once requests can be served, else 503.
 pub(super) async fn ready(State(state): State<AppState>) -> Response {
     if state.engine.ready() {
-        return Json(json!({"status": "OK"})).into_response();
+        return Json(Status::OK).into_response();
     }
     Problem::from(Error::unavailable("the node is not ready to serve")).into_response()
+}
+
+/// Diagnostics of a server.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Health"))]
+pub(super) struct HealthReply<'a> {
+    /// Number of failed anchor checks of the write-ahead log.
+    anchor_failures: u64,
+    /// Number of manifests whose stored bytes differ from their state.
+    divergence_alarms: u64,
+    /// Number of open namespaces.
+    namespaces_open: u64,
+    /// Number of objects quarantined as damaged.
+    quarantined_objects: u64,
+    /// Whether the server accepts requests.
+    ready: bool,
+    /// Either `OK` or `degraded`.
+    status: &'static str,
+    store: StoreHealth<'a>,
+    tail: TailHealth,
+    /// Number of commits whose outcome could not be determined.
+    unknown_outcomes: u64,
+    /// Namespaces that cannot be read.
+    unreadable_namespaces: Vec<UnreadableNamespace<'a>>,
+    /// The version of the server.
+    version: &'static str,
+}
+
+/// The health of the object store.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+struct StoreHealth<'a> {
+    /// The error, if the store does not respond.
+    error: Option<&'a str>,
+    /// Whether the store responds.
+    ok: bool,
+    /// The URL of the store.
+    url: &'a str,
+    /// The error, if the store rejects writes.
+    write_error: Option<&'a str>,
+    /// Whether the store accepts writes.
+    writes_ok: bool,
+}
+
+/// The unflushed writes of all open namespaces.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+struct TailHealth {
+    /// Size in bytes.
+    bytes: u64,
+    /// Number of rows.
+    rows: u64,
+}
+
+/// A namespace that cannot be read.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+struct UnreadableNamespace<'a> {
+    /// The name of the namespace.
+    namespace: &'a str,
+    /// The key of the damaged object.
+    object: &'a str,
 }
 
 /// Diagnostics; 503 if the store is failing or rejects writes. Also reports `degraded` if a namespace is unreadable.
@@ -34,27 +97,32 @@ pub(super) async fn health(State(state): State<AppState>) -> Response {
         _ => (StatusCode::SERVICE_UNAVAILABLE, "degraded"),
     };
     let unreadable = health.unreadable_namespaces.iter();
-    let unreadable =
-        unreadable.map(|(name, object)| json!({"namespace": name.as_str(), "object": object}));
-    let body = json!({
-        "status": word,
-        "version": env!("CARGO_PKG_VERSION"),
-        "ready": state.engine.ready(),
-        "store": {
-            "url": health.store_url,
-            "ok": health.store_ok,
-            "error": health.store_error,
-            "writes_ok": health.store_write_error.is_none(),
-            "write_error": health.store_write_error,
-        },
-        "namespaces_open": health.namespaces_open,
-        "tail": {"rows": health.tail_rows, "bytes": health.tail_bytes},
-        "anchor_failures": health.anchor_failures,
-        "unknown_outcomes": health.unknown_outcomes,
-        "divergence_alarms": health.divergence_alarms,
-        "quarantined_objects": health.quarantined_objects,
-        "unreadable_namespaces": unreadable.collect::<Vec<_>>(),
+    let unreadable = unreadable.map(|(name, object)| UnreadableNamespace {
+        namespace: name.as_str(),
+        object,
     });
+    let body = HealthReply {
+        anchor_failures: health.anchor_failures,
+        divergence_alarms: health.divergence_alarms,
+        namespaces_open: health.namespaces_open,
+        quarantined_objects: health.quarantined_objects,
+        ready: state.engine.ready(),
+        status: word,
+        store: StoreHealth {
+            error: health.store_error.as_deref(),
+            ok: health.store_ok,
+            url: &health.store_url,
+            write_error: health.store_write_error.as_deref(),
+            writes_ok: health.store_write_error.is_none(),
+        },
+        tail: TailHealth {
+            bytes: health.tail_bytes,
+            rows: health.tail_rows,
+        },
+        unknown_outcomes: health.unknown_outcomes,
+        unreadable_namespaces: unreadable.collect(),
+        version: env!("CARGO_PKG_VERSION"),
+    };
     (status, Json(body)).into_response()
 }
 

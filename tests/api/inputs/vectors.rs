@@ -149,7 +149,7 @@ async fn lists_that_are_no_vectors_stay_lists() {
         &app,
         QUERY,
         query.to_string(),
-        &["found []int", "declare", "of a new one"],
+        &["found []int", "declare", "of a new namespace"],
     )
     .await;
 }

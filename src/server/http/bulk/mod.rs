@@ -15,11 +15,12 @@ use axum::body::BodyDataStream;
 use axum::extract::{Request, State};
 use axum::response::IntoResponse;
 use futures::{FutureExt, StreamExt};
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 use tokio::sync::oneshot;
 
 use super::AppState;
 use super::body::{IDLE_MS, stalled};
+use super::dto::load::{LoadPreview, LoadReply, LoadReport};
 use super::dto::namespace::schema_view;
 use super::error::Problem;
 use super::extension::Parameters;
@@ -85,21 +86,24 @@ pub(super) async fn load(
         n_pieces: 0,
         report: LoadReport {
             seq,
+            status: "OK",
             ..LoadReport::default()
         },
     };
     let mut frames = body.into_data_stream();
     if options.is_dry {
         let (source, first) = next(&state, source, &mut frames).await?;
-        return Ok(Json(loading.preview(&source, first)?).into_response());
+        let preview = loading.preview(&source, first)?;
+        return Ok(Json(LoadReply::Preview(preview)).into_response());
     }
     let ended = loading.run(source, &mut frames).await;
     // Keep the pieces that precede an invalid row or a truncated body.
     let flushed = loading.writer.flush().await.map_err(LoadError::from);
     loading.count_commits();
-    let report = loading.report;
+    let mut report = loading.report;
+    report.duration_ms = started.elapsed_ms(&state);
     match flushed.and(ended) {
-        Ok(()) => Ok(Json(report.view(started.elapsed_ms(&state))).into_response()),
+        Ok(()) => Ok(Json(LoadReply::Report(report)).into_response()),
         Err(LoadError::Problem(problem)) => Err(problem),
         // Report the committed progress with the error.
         Err(LoadError::Error(error)) => Err(error
@@ -128,43 +132,6 @@ impl From<LoadError> for Problem {
             LoadError::Error(error) => error.into(),
             LoadError::Problem(problem) => problem,
         }
-    }
-}
-
-/// A load's counters, failures and notes, for the response.
-#[derive(Debug, Default)]
-struct LoadReport {
-    rows_upserted: u64,
-    /// Rows already committed by an earlier load with the same idempotency key.
-    rows_repeated: u64,
-    rows_replaced: usize,
-    rows_failed: u64,
-    failures: Vec<Failure>,
-    bytes: u64,
-    commits: u64,
-    seq: WalSeq,
-    notes: Vec<String>,
-}
-
-impl LoadReport {
-    fn view(&self, elapsed_ms: u64) -> Value {
-        let errors = self.failures.iter();
-        let errors: Vec<Value> = errors
-            .map(|failure| json!({"line": failure.line, "error": failure.error}))
-            .collect();
-        json!({
-            "status": "OK",
-            "rows_upserted": self.rows_upserted,
-            "rows_repeated": self.rows_repeated,
-            "rows_replaced": self.rows_replaced,
-            "rows_failed": self.rows_failed,
-            "errors": errors,
-            "bytes": self.bytes,
-            "commits": self.commits,
-            "seq": self.seq.0,
-            "notes": self.notes,
-            "duration_ms": elapsed_ms,
-        })
     }
 }
 
@@ -237,26 +204,22 @@ impl Loader<'_> {
     }
 
     /// Builds the dry-run response: the schema and the first documents.
-    fn preview(&self, source: &Source, first: Option<Load>) -> Result<Value> {
+    fn preview(&self, source: &Source, first: Option<Load>) -> Result<LoadPreview> {
         let mut piece = first.map(|load| load.piece).unwrap_or_default();
         let declared = self.declare(source, &mut piece);
-        let rows: Vec<Value> = piece.documents.iter().take(SHOWN_ROWS).map(shown).collect();
-        let failures = piece.failures.iter();
-        let errors: Vec<Value> = failures
-            .take(REPORTED_FAILURES_MAX)
-            .map(|failure| json!({"line": failure.line, "error": failure.error}))
-            .collect();
+        let rows = piece.documents.iter().take(SHOWN_ROWS).map(shown).collect();
+        let failures = piece.failures.into_iter().take(REPORTED_FAILURES_MAX);
         let mut batch = declared;
         batch.has_upserts = true;
         batch.upserts = piece.documents;
         let schema = bind(&self.schema, &batch)?.schema;
-        Ok(json!({
-            "status": "OK",
-            "schema": schema_view(&schema),
-            "rows": rows,
-            "errors": errors,
-            "notes": piece.notes,
-        }))
+        Ok(LoadPreview {
+            errors: failures.map(Into::into).collect(),
+            notes: piece.notes,
+            rows,
+            schema: schema_view(&schema),
+            status: "OK",
+        })
     }
 
     async fn write(&mut self, load: Load, declared: &WriteBatch) -> Result<()> {
@@ -316,8 +279,8 @@ impl Loader<'_> {
             return Err(Error::invalid(message).with_fact(Fact::Line(failure.line)));
         }
         self.report.rows_failed += 1;
-        if self.report.failures.len() < REPORTED_FAILURES_MAX {
-            self.report.failures.push(failure);
+        if self.report.errors.len() < REPORTED_FAILURES_MAX {
+            self.report.errors.push(failure.into());
         }
         Ok(())
     }
@@ -425,13 +388,13 @@ async fn feed(
 }
 
 /// Renders a document as JSON.
-fn shown(document: &Document) -> Value {
-    let mut view = serde_json::Map::new();
+fn shown(document: &Document) -> Map<String, Value> {
+    let mut view = Map::new();
     view.insert("id".to_owned(), value_of(&document.id));
     for (name, value) in &document.attributes {
         view.insert(name.to_string(), value_of(value));
     }
-    Value::Object(view)
+    view
 }
 
 fn value_of(raw: &RawValue) -> Value {

@@ -2,92 +2,45 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::{Map, Value};
+use serde_json::Value;
 
+use super::fields::{FromJson, as_object};
 use super::json::{clip, invalid, malformed, unknown_variant, wrong_type};
-use super::query::{given, parse_limit_of, unsigned};
 use crate::error::{Error, Result};
-use crate::filter;
-use crate::query::request::{Aggregate, Fold, GroupBy, Paging};
+use crate::query::request::{Fold, GroupBy};
 use crate::types::limits;
 
-const BY: &str = "aggregate_by";
 const GROUPS: &str = "group_by";
-
-/// Fields that identify a row query: the API distinguishes it from an aggregation by shape.
-const OF_ROWS: [&str; 3] = ["rank_by", "include_attributes", "exclude_attributes"];
 
 /// Names of the aggregate functions.
 const FOLDS: [&str; 6] = ["Count", "Sum", "Avg", "Min", "Max", "ApproxPercentile"];
 
-/// Fields valid only in a row query.
-const WITH_ROWS: [&str; 1] = ["distance_metric"];
+/// Aggregate functions by label.
+#[derive(Default)]
+#[cfg_attr(
+    test,
+    derive(schemars::JsonSchema),
+    schemars(inline, with = "std::collections::BTreeMap<String, Vec<Value>>")
+)]
+pub(super) struct Aggregations(pub(super) Vec<(String, Fold)>);
 
-/// Parses an aggregation query.
-///
-/// Errors: `Malformed` for row-query fields and unknown functions, `InvalidRequest` for invalid values or combinations.
-pub(super) fn parse_aggregate(
-    fields: &Map<String, Value>,
-    by: &Value,
-    paging: Paging,
-) -> Result<Aggregate> {
-    for name in OF_ROWS {
-        if given(fields, name).is_some() {
-            let message = format!("expected `{BY}` or `{name}`, found both");
-            return Err(Error::malformed(message));
+impl FromJson<'_> for Aggregations {
+    fn from_json(path: &str, value: &Value) -> Result<Self> {
+        let folds = as_object(path, value, "a map")?;
+        if !(1..=limits::AGGREGATES_MAX).contains(&folds.len()) {
+            let message = format!(
+                "expected 1 to {}, found {}",
+                limits::AGGREGATES_MAX,
+                folds.len()
+            );
+            return Err(invalid(path, message));
         }
+        let folds = folds.iter().map(|(label, fold)| {
+            let at = format!("{path}.{}", clip(label));
+            Ok((label.clone(), parse_fold(&at, fold)?))
+        });
+        folds.collect::<Result<_>>().map(Self)
     }
-    for name in WITH_ROWS {
-        if given(fields, name).is_some() {
-            return Err(invalid(name, format!("not expected with `{BY}`")));
-        }
-    }
-    let folds = parse_folds(by)?;
-    let groups = match given(fields, GROUPS) {
-        None => Vec::new(),
-        Some(value) => parse_groups(value, &folds)?,
-    };
-    let limit = parse_limit_of(fields)?;
-    if groups.is_empty() && limit.is_some() {
-        return Err(Error::invalid(
-            "`limit` (or `top_k`) with `aggregate_by` needs `group_by`",
-        ));
-    }
-    let offset = match given(fields, "offset") {
-        None => 0,
-        Some(_) if groups.is_empty() || paging.is_on() => {
-            let message = "requires `group_by` and cannot be combined with `cursor`";
-            return Err(invalid("offset", message));
-        }
-        Some(value) => usize::try_from(unsigned("offset", value)?).unwrap_or(usize::MAX),
-    };
-    Ok(Aggregate {
-        folds,
-        groups,
-        offset,
-        limit: limit.unwrap_or(limits::QUERY_LIMIT_MAX.saturating_sub(offset).max(1)),
-        paging,
-        filter: given(fields, "filters").map(filter::parse).transpose()?,
-    })
-}
-
-fn parse_folds(by: &Value) -> Result<Vec<(String, Fold)>> {
-    let Value::Object(folds) = by else {
-        return Err(wrong_type(BY, by, "a map"));
-    };
-    if !(1..=limits::AGGREGATES_MAX).contains(&folds.len()) {
-        let message = format!(
-            "expected 1 to {}, found {}",
-            limits::AGGREGATES_MAX,
-            folds.len()
-        );
-        return Err(invalid(BY, message));
-    }
-    let folds = folds.iter().map(|(label, fold)| {
-        let at = format!("{BY}.{}", clip(label));
-        Ok((label.clone(), parse_fold(&at, fold)?))
-    });
-    folds.collect()
 }
 
 fn parse_fold(at: &str, fold: &Value) -> Result<Fold> {
@@ -139,34 +92,54 @@ fn parse_fold(at: &str, fold: &Value) -> Result<Fold> {
     }
 }
 
-fn parse_groups(value: &Value, folds: &[(String, Fold)]) -> Result<Vec<GroupBy>> {
-    let Value::Array(parts) = value else {
-        return Err(wrong_type(GROUPS, value, "a sequence"));
-    };
-    if parts.len() > limits::GROUP_KEYS_MAX {
-        let message = format!(
-            "too many attributes: expected at most {}, found {}",
-            limits::GROUP_KEYS_MAX,
-            parts.len()
-        );
-        return Err(invalid(GROUPS, message));
-    }
-    let groups: Vec<GroupBy> = parts.iter().map(parse_group).collect::<Result<_>>()?;
-    if groups.iter().filter(|group| group.each).count() > 1 {
-        return Err(invalid(GROUPS, "at most one `ForEachUnique` is allowed"));
-    }
-    let mut labels: BTreeSet<&str> = folds.iter().map(|(label, _)| label.as_str()).collect();
-    let mut attributes = BTreeSet::new();
-    for group in &groups {
-        if group.attribute == "id" {
-            return Err(invalid(GROUPS, "cannot group by `id`"));
-        }
-        if !labels.insert(&group.label) || !attributes.insert(&group.attribute) {
-            let message = format!("`{}` appears twice", clip(&group.label));
+/// The keys of `group_by`.
+#[derive(Default)]
+#[cfg_attr(
+    test,
+    derive(schemars::JsonSchema),
+    schemars(inline, with = "Vec<Value>")
+)]
+#[cfg_attr(test, schemars(extend("items" = {
+    "type": ["string", "object"],
+    "additionalProperties": {"type": "array", "items": {"type": "string"}},
+})))]
+pub(super) struct GroupKeys(Vec<GroupBy>);
+
+impl FromJson<'_> for GroupKeys {
+    fn from_json(path: &str, value: &Value) -> Result<Self> {
+        let parts = <&Vec<Value>>::from_json(path, value)?;
+        if parts.len() > limits::GROUP_KEYS_MAX {
+            let message = format!(
+                "too many attributes: expected at most {}, found {}",
+                limits::GROUP_KEYS_MAX,
+                parts.len()
+            );
             return Err(invalid(GROUPS, message));
         }
+        let groups: Vec<GroupBy> = parts.iter().map(parse_group).collect::<Result<_>>()?;
+        if groups.iter().filter(|group| group.each).count() > 1 {
+            return Err(invalid(GROUPS, "at most one `ForEachUnique` is allowed"));
+        }
+        Ok(Self(groups))
     }
-    Ok(groups)
+}
+
+impl GroupKeys {
+    /// Returns the keys. Errors: `InvalidRequest` for `id`, or a name used twice among them and `folds`.
+    pub(super) fn validate(self, folds: &[(String, Fold)]) -> Result<Vec<GroupBy>> {
+        let mut labels: BTreeSet<&str> = folds.iter().map(|(label, _)| label.as_str()).collect();
+        let mut attributes = BTreeSet::new();
+        for group in &self.0 {
+            if group.attribute == "id" {
+                return Err(invalid(GROUPS, "cannot group by `id`"));
+            }
+            if !labels.insert(&group.label) || !attributes.insert(&group.attribute) {
+                let message = format!("`{}` appears twice", clip(&group.label));
+                return Err(invalid(GROUPS, message));
+            }
+        }
+        Ok(self.0)
+    }
 }
 
 fn parse_group(part: &Value) -> Result<GroupBy> {

@@ -1,53 +1,61 @@
 //! Writes that select documents by filter.
 
-use serde_json::Value;
+use serde_json::{Map, Value};
 
-use super::fields::{FILTER, Field, Shape, is_known, names, required};
-use super::json::{unknown_field, wrong_type};
+use super::common::FilterExpr;
+use super::fields::{FromJson, Lazy, Object, as_object, object};
 use super::value::Names;
 use crate::error::{Error, Result};
 use crate::filter;
 use crate::types::document::PatchByFilter;
 
-/// The fields of `patch_by_filter`.
-pub(in crate::http) const FIELDS: [Field; 2] = [
-    required("filters", FILTER, "Which documents."),
-    required(
-        "patch",
-        Shape::Map(&Shape::Any),
-        "Attributes to set, or to remove where null.",
-    ),
-];
+object! {
+    #[schemars(inline, extend("required" = ["filters", "patch"]))]
+    struct FilterPatchFields<'a> {
+        /// Selects the documents to patch.
+        filters: Lazy<'a, FilterExpr>,
+        /// The attributes to set; null removes one.
+        patch: Lazy<'a, Attributes<'a>>,
+    }
+}
 
-/// Parses `patch_by_filter`: `{"filters": F, "patch": {..}}`.
-///
-/// Errors: `Malformed` for another shape; `InvalidRequest` for a patch of `id` or an illegal name.
-pub(super) fn parse_patch_by_filter(root: &str, json: &Value) -> Result<PatchByFilter> {
-    let Value::Object(fields) = json else {
-        return Err(wrong_type(root, json, "a map of `filters` and `patch`"));
-    };
-    if let Some(name) = fields.keys().find(|name| !is_known(&FIELDS, name)) {
-        return Err(unknown_field(name, &names(&FIELDS)));
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
+struct Attributes<'a>(&'a Map<String, Value>);
+
+impl<'a> FromJson<'a> for Attributes<'a> {
+    fn from_json(path: &str, value: &'a Value) -> Result<Self> {
+        as_object(path, value, "a map of attributes").map(Self)
     }
-    let field = |name: &str| {
-        let missing = || Error::malformed(format!("`{root}`: missing field `{name}`"));
-        fields.get(name).ok_or_else(missing)
-    };
-    let (filters, patch) = (field("filters")?, field("patch")?);
-    let Value::Object(patch) = patch else {
-        let place = format!("{root}.patch");
-        return Err(wrong_type(&place, patch, "a map of attributes"));
-    };
-    if patch.contains_key("id") {
-        return Err(Error::invalid(format!("`{root}`: `id` cannot be patched")));
+}
+
+/// A patch for all documents that match a filter.
+#[cfg_attr(
+    test,
+    derive(schemars::JsonSchema),
+    schemars(rename = "PatchByFilter", with = "FilterPatchFields<'static>")
+)]
+pub(super) struct FilterPatch(pub(super) PatchByFilter);
+
+impl FromJson<'_> for FilterPatch {
+    fn from_json(path: &str, value: &Value) -> Result<Self> {
+        let entries = as_object(path, value, "a map of `filters` and `patch`")?;
+        let fields = FilterPatchFields::read(path, entries)?;
+        let missing = |name| Error::malformed(format!("`{path}`: missing field `{name}`"));
+        // A missing filter is reported before the patch's errors, an invalid one after them.
+        let filter = fields.filters.parse().transpose();
+        let filter = filter.ok_or_else(|| missing("filters"))?;
+        let Attributes(patch) = fields.patch.parse()?.ok_or_else(|| missing("patch"))?;
+        if patch.contains_key("id") {
+            return Err(Error::invalid(format!("`{path}`: `id` cannot be patched")));
+        }
+        let names = Names::default();
+        let attributes = patch
+            .iter()
+            .map(|(name, value)| Ok((names.intern(name, 0)?, filter::raw(value))));
+        Ok(Self(PatchByFilter {
+            filter: filter?.0,
+            attributes: attributes.collect::<Result<_>>()?,
+            allow_partial: false,
+        }))
     }
-    let names = Names::default();
-    let attributes = patch
-        .iter()
-        .map(|(name, value)| Ok((names.intern(name, 0)?, filter::raw(value))));
-    Ok(PatchByFilter {
-        filter: filter::parse_at(&format!("{root}.filters"), filters)?,
-        attributes: attributes.collect::<Result<_>>()?,
-        allow_partial: false,
-    })
 }

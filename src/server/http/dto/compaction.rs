@@ -1,96 +1,86 @@
-//! Compaction settings and results, and namespace statistics.
+//! Compaction settings and results.
 
-use serde_json::{Value, json};
+use serde::Serialize;
+use serde_json::Value;
 
-use super::fields::{Field, Shape, field, names};
-use super::json::{invalid, parse_object, unknown_field, wrong_type};
+use super::fields::{Explicit, FromJson, Object, object};
+use super::json::{invalid, parse_object, wrong_type};
 use crate::error::Result;
-use crate::namespace::describe::Stats;
 use crate::namespace::{Compaction, CompactionReport};
 use crate::runtime::Meter;
 use crate::types::settings::{MergeSettingsChange, SettingsChange};
 
-/// The fields of a compaction settings update.
-pub(in crate::http) const FIELDS: [Field; 4] = [
-    field(
-        "enabled",
-        Shape::Flag,
-        "Whether servers merge without being asked.",
-    ),
-    field(
-        "max_segments",
-        Shape::Count,
-        "Small segments beyond which some are merged; 2 to 1,000.",
-    ),
-    field(
-        "min_deleted_records",
-        Shape::Count,
-        "Fewest rows of a segment that are gone for it to be written anew.",
-    ),
-    field(
-        "min_deleted_ratio",
-        Shape::Any,
-        "The share of its rows for that: 0.01 to 1.",
-    ),
-];
+object! {
+    /// A change to compaction settings. Omitted fields stay as they are; null restores the server's default.
+    pub(in crate::http) struct CompactionUpdate {
+        /// Whether compaction runs automatically.
+        enabled: Explicit<Option<bool>>,
+        /// Number of small segments above which some are merged, 2 to 1,000.
+        max_segments: Explicit<Option<SegmentCount>>,
+        /// Minimum fraction of deleted rows for a segment to be rewritten, 0.01 to 1.
+        min_deleted_ratio: Explicit<Option<Percent>>,
+        /// Minimum number of deleted rows for a segment to be rewritten.
+        min_deleted_records: Explicit<Option<WholeNumber>>,
+    }
+}
 
-const MAX_SEGMENTS: (u64, u64) = (2, 1_000);
-
-/// Parses an update. Omitted fields are unchanged; null restores the server's default.
+/// Parses an update.
 ///
 /// Errors: `Malformed` for wrong shapes; `InvalidRequest` for unknown fields and values out of range.
 pub(in crate::http) fn parse_compaction(body: &[u8], meter: &Meter) -> Result<SettingsChange> {
-    let mut merging = MergeSettingsChange::default();
-    for (name, value) in parse_object(body, meter)? {
-        match name.as_str() {
-            "enabled" => merging.enabled = Some(unless_null(&name, &value, "a boolean", flag)?),
-            "max_segments" => {
-                let most = unless_null(&name, &value, "a whole number", Value::as_u64)?;
-                merging.max_segments = Some(most.map(max_segments).transpose()?);
-            }
-            "min_deleted_records" => {
-                let rows = unless_null(&name, &value, "a whole number", Value::as_u64)?;
-                merging.dead_rows = Some(rows);
-            }
-            "min_deleted_ratio" => {
-                let ratio = unless_null(&name, &value, "a number", Value::as_f64)?;
-                merging.dead_percent = Some(ratio.map(percent).transpose()?);
-            }
-            _ => return Err(unknown_field(&name, &names(&FIELDS))),
-        }
-    }
+    let update = CompactionUpdate::read("", &parse_object(body, meter)?)?;
+    let merging = MergeSettingsChange {
+        enabled: update.enabled.0,
+        max_segments: update.max_segments.0.map(|new| new.map(|count| count.0)),
+        dead_rows: update
+            .min_deleted_records
+            .0
+            .map(|new| new.map(|rows| rows.0)),
+        dead_percent: update
+            .min_deleted_ratio
+            .0
+            .map(|new| new.map(|percent| percent.0)),
+    };
     Ok(SettingsChange {
         merging,
         ..SettingsChange::default()
     })
 }
 
-fn flag(value: &Value) -> Option<bool> {
-    value.as_bool()
-}
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
+struct WholeNumber(u64);
 
-fn unless_null<T>(
-    name: &str,
-    value: &Value,
-    expected: &str,
-    read: impl Fn(&Value) -> Option<T>,
-) -> Result<Option<T>> {
-    match (value, read(value)) {
-        (Value::Null, _) => Ok(None),
-        (_, Some(read)) => Ok(Some(read)),
-        (other, None) => Err(wrong_type(name, other, expected)),
+impl FromJson<'_> for WholeNumber {
+    fn from_json(path: &str, value: &Value) -> Result<Self> {
+        value
+            .as_u64()
+            .map(Self)
+            .ok_or_else(|| wrong_type(path, value, "a whole number"))
     }
 }
 
-fn max_segments(most: u64) -> Result<u32> {
-    let (least, largest) = MAX_SEGMENTS;
-    u32::try_from(most)
-        .ok()
-        .filter(|most| (least..=largest).contains(&u64::from(*most)))
-        .ok_or_else(|| {
-            let expected = format!("expected {least} to {largest}, found {most}");
-            invalid("max_segments", expected)
-        })
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
+#[cfg_attr(test, schemars(extend("minimum" = 2, "maximum" = 1_000)))]
+struct SegmentCount(u32);
+
+impl FromJson<'_> for SegmentCount {
+    fn from_json(path: &str, value: &Value) -> Result<Self> {
+        match WholeNumber::from_json(path, value)?.0 {
+            count @ 2..=1_000 => Ok(Self(count as u32)),
+            found => Err(invalid(path, format!("expected 2 to 1000, found {found}"))),
+        }
+    }
+}
+
+/// A whole percentage, written as a fraction.
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline, with = "f64"))]
+#[cfg_attr(test, schemars(extend("minimum" = 0.01, "maximum" = 1)))]
+struct Percent(u32);
+
+impl FromJson<'_> for Percent {
+    fn from_json(path: &str, value: &Value) -> Result<Self> {
+        percent(f64::from_json(path, value)?).map(Self)
+    }
 }
 
 /// Converts a ratio to a whole percentage. Rejects finer values, which would not round-trip.
@@ -106,70 +96,115 @@ fn percent(ratio: f64) -> Result<u32> {
     }
 }
 
-/// Renders the outcome of a compaction.
-pub(in crate::http) fn compacted_view(compacted: &CompactionReport) -> Value {
-    // A background merge that just finished counts towards this request.
-    let earlier = compacted.earlier.as_ref();
-    let removed_before = earlier.map_or(0, |earlier| earlier.removed_rows);
-    json!({
-        "status": "OK",
-        "triggered": compacted.reason.is_some(),
-        "reason": compacted.reason.or(earlier.map(|_| "already_merged")),
-        "removed_count": compacted.removed_rows + removed_before,
-        "segments_before": compacted.segments_before,
-        "segments_after": compacted.segments_after,
-        "duration_ms": compacted.duration_ms,
-    })
+/// The result of a flush.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Flushed"))]
+pub(in crate::http) struct FlushReply {
+    /// Milliseconds since the request arrived.
+    pub(in crate::http) duration_ms: u64,
+    /// The sequence number up to which writes are in segments.
+    pub(in crate::http) flushed_seq: u64,
+    /// Always `OK`.
+    pub(in crate::http) status: &'static str,
+    /// Whether there was anything to flush.
+    pub(in crate::http) triggered: bool,
 }
 
-/// Renders a namespace's effective compaction settings.
-pub(in crate::http) fn compaction_view(compaction: &Compaction) -> Value {
-    let policy = compaction.policy;
-    json!({
-        "enabled": compaction.enabled,
-        "max_segments": policy.max_segments,
-        "min_deleted_records": policy.dead_rows,
-        "min_deleted_ratio": policy.dead_percent as f64 / 100.0,
-    })
+/// The result of a compaction.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Compacted"))]
+pub(in crate::http) struct CompactionReply {
+    /// Duration in milliseconds.
+    duration_ms: u64,
+    /// The reason for merging; null if nothing was merged.
+    reason: Option<&'static str>,
+    /// Number of deleted rows reclaimed.
+    removed_count: u64,
+    /// Number of segments afterwards.
+    segments_after: u64,
+    /// Number of segments beforehand.
+    segments_before: u64,
+    /// Always `OK`.
+    status: &'static str,
+    /// Whether this request merged any segments.
+    triggered: bool,
 }
 
-/// Renders a namespace's storage statistics.
-pub(in crate::http) fn stats_view(stats: &Stats) -> Value {
-    let segments = &stats.segments;
-    let levels = segments.levels.iter().map(|(level, of)| {
-        json!({
-            "level": level,
-            "segments": of.segments,
-            "rows": of.rows,
-            "logical_bytes": of.logical_bytes,
-        })
-    });
-    let claims = stats.claims.iter();
-    let claims = claims.map(|(seq, kind)| json!({"seq": seq.0, "kind": kind}));
-    json!({
-        "seq": stats.seq.0,
-        "flushed_seq": stats.flushed_seq.0,
-        "rows": segments.rows + stats.tail_rows,
-        "dimensions": stats.dimensions,
-        "segments": {
-            "count": segments.count,
-            "rows": segments.rows,
-            "deleted_rows": segments.deleted_rows,
-            "document_bytes": segments.document_bytes,
-            "index_bytes": segments.index_bytes,
-            "cached_bytes": segments.cached_bytes,
-            "logical_bytes": segments.logical_bytes,
-            "by_level": levels.collect::<Vec<Value>>(),
-        },
-        "tail": {
-            "rows": stats.tail_rows,
-            "logical_bytes": stats.tail_bytes,
-            "memory_bytes": stats.tail_memory_bytes,
-        },
-        "wal": {"blocks": stats.wal_blocks.0, "bytes": stats.wal_blocks.1, "floor": stats.floor},
-        "claims": claims.collect::<Vec<Value>>(),
-        "compaction": {"enabled": stats.compaction.enabled, "debt_bytes": stats.debt_bytes},
-    })
+impl From<&CompactionReport> for CompactionReply {
+    fn from(report: &CompactionReport) -> Self {
+        // A background merge that just finished counts towards this request.
+        let earlier = report.earlier.as_ref();
+        Self {
+            duration_ms: report.duration_ms,
+            reason: report.reason.or(earlier.map(|_| "already_merged")),
+            removed_count: report.removed_rows + earlier.map_or(0, |earlier| earlier.removed_rows),
+            segments_after: report.segments_after,
+            segments_before: report.segments_before,
+            status: "OK",
+            triggered: report.reason.is_some(),
+        }
+    }
+}
+
+/// An operation that continues in the background.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Accepted"))]
+pub(in crate::http) struct OperationHandle {
+    /// Always `running`.
+    #[cfg_attr(test, schemars(extend("enum" = ["running"])))]
+    pub(in crate::http) status: OperationState,
+    /// The token for polling the operation.
+    pub(in crate::http) token: String,
+}
+
+/// The status of a background operation.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(in crate::http) struct OperationStatus {
+    /// The end time in RFC 3339 format, once finished.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::http) finish_time: Option<String>,
+    /// The result, once finished.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::http) result: Option<CompactionReply>,
+    /// The start time in RFC 3339 format.
+    pub(in crate::http) start_time: String,
+    pub(in crate::http) status: OperationState,
+}
+
+/// The state of an operation.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
+#[serde(rename_all = "lowercase")]
+pub(in crate::http) enum OperationState {
+    Running,
+    Finished,
+}
+
+/// A namespace's effective compaction settings.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(in crate::http) struct CompactionConfig {
+    /// Whether compaction runs automatically.
+    enabled: bool,
+    /// Number of small segments above which some are merged, 2 to 1,000.
+    max_segments: usize,
+    /// Minimum fraction of deleted rows for a segment to be rewritten, 0.01 to 1.
+    min_deleted_ratio: f64,
+    /// Minimum number of deleted rows for a segment to be rewritten.
+    min_deleted_records: u64,
+}
+
+impl From<&Compaction> for CompactionConfig {
+    fn from(compaction: &Compaction) -> Self {
+        let policy = compaction.policy;
+        Self {
+            enabled: compaction.enabled,
+            max_segments: policy.max_segments,
+            min_deleted_ratio: policy.dead_percent as f64 / 100.0,
+            min_deleted_records: policy.dead_rows,
+        }
+    }
 }
 
 #[cfg(test)]
@@ -227,7 +262,8 @@ mod tests {
                 dead_percent: Some(percent_set),
                 ..MergeSettings::default()
             };
-            let view = compaction_view(&Compaction::default().of(&merging));
+            let view = CompactionConfig::from(&Compaction::default().of(&merging));
+            let view = serde_json::json!(view);
             assert_eq!(view["max_segments"], 7);
             assert_eq!(view["enabled"], true);
             let ratio = view["min_deleted_ratio"].as_f64().expect("a number");

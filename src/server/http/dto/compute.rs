@@ -2,9 +2,9 @@
 
 use serde_json::{Map, Value};
 
-use super::full_text::word;
-use super::json::{clip, invalid, malformed, unknown_field, wrong_type};
-use super::query::{given, unsigned};
+use super::common::Keyword;
+use super::fields::{FromJson, Object, Optional, as_object, object};
+use super::json::{clip, invalid, malformed, wrong_type};
 use super::rank::parse_vector;
 use super::score::{is_score, parse_score};
 use crate::error::Result;
@@ -12,34 +12,37 @@ use crate::query::request::Compute;
 use crate::text::{FragmentBy, HighlightOptions, OffsetUnit};
 use crate::types::limits;
 
-const AT: &str = "compute_attributes";
 const HIGHLIGHT: &str = "Highlight";
 /// Default and maximum number of highlight fragments.
 const FRAGMENTS: u64 = 3;
 const FRAGMENTS_MAX: u64 = 1_024;
 
-/// Parses the computed attributes, sorted by name.
-///
-/// Errors: `Malformed` for unknown forms, `InvalidRequest` for too many attributes or invalid values.
-pub(super) fn parse_compute(fields: &Map<String, Value>) -> Result<Vec<(String, Compute)>> {
-    let computed = match given(fields, AT) {
-        None => return Ok(Vec::new()),
-        Some(Value::Object(computed)) => computed,
-        Some(other) => return Err(wrong_type(AT, other, "a map")),
-    };
-    if computed.len() > limits::COMPUTE_ATTRIBUTES_MAX {
-        let message = format!(
-            "expected at most {}, found {}",
-            limits::COMPUTE_ATTRIBUTES_MAX,
-            computed.len()
-        );
-        return Err(invalid(AT, message));
+/// Expressions by the name of the attribute they compute.
+#[derive(Default)]
+#[cfg_attr(
+    test,
+    derive(schemars::JsonSchema),
+    schemars(inline, with = "std::collections::BTreeMap<String, Vec<Value>>")
+)]
+pub(super) struct Computations(pub(super) Vec<(String, Compute)>);
+
+impl FromJson<'_> for Computations {
+    fn from_json(path: &str, value: &Value) -> Result<Self> {
+        let computed = as_object(path, value, "a map")?;
+        if computed.len() > limits::COMPUTE_ATTRIBUTES_MAX {
+            let message = format!(
+                "expected at most {}, found {}",
+                limits::COMPUTE_ATTRIBUTES_MAX,
+                computed.len()
+            );
+            return Err(invalid(path, message));
+        }
+        let computed = computed.iter().map(|(name, expr)| {
+            let at = format!("{path}.{}", clip(name));
+            Ok((name.clone(), parse_one(&at, expr)?))
+        });
+        computed.collect::<Result<_>>().map(Self)
     }
-    let computed = computed.iter().map(|(name, expr)| {
-        let at = format!("{AT}.{}", clip(name));
-        Ok((name.clone(), parse_one(&at, expr)?))
-    });
-    computed.collect()
 }
 
 fn parse_one(at: &str, value: &Value) -> Result<Compute> {
@@ -76,37 +79,40 @@ fn parse_one(at: &str, value: &Value) -> Result<Compute> {
     }
 }
 
-fn parse_highlight(at: &str, attribute: &str, options: &Map<String, Value>) -> Result<Compute> {
-    const OPTIONS: [&str; 4] = [
-        "fragment_by",
-        "fragment_limit",
-        "include_offsets",
-        "rank_fragments_by",
-    ];
-    if let Some(other) = options
-        .keys()
-        .find(|name| !OPTIONS.contains(&name.as_str()))
-    {
-        return Err(unknown_field(other, &OPTIONS));
+object! {
+    struct HighlightFields<'a> {
+        /// The unit that text is split into. Defaults to sentences.
+        fragment_by: Optional<'a, Keyword<FragmentBy>>,
+        /// Maximum number of fragments.
+        fragment_limit: Option<&'a Value>,
+        /// Returns the positions of matches, in this unit.
+        include_offsets: Optional<'a, Keyword<OffsetUnit>>,
+        /// A rank expression that orders the fragments.
+        rank_fragments_by: Option<&'a Value>,
     }
-    let by = FragmentBy::ALL.map(|by| (by.name(), by));
-    let units = OffsetUnit::ALL.map(|unit| (unit.name(), unit));
-    let limit = match given(options, "fragment_limit") {
+}
+
+fn parse_highlight(at: &str, attribute: &str, options: &Map<String, Value>) -> Result<Compute> {
+    let options = HighlightFields::read(at, options)?;
+    let limit = match options.fragment_limit {
         None => FRAGMENTS,
-        Some(value) => unsigned("fragment_limit", value)?,
+        Some(value) => u64::from_json("fragment_limit", value)?,
     };
     if !(1..=FRAGMENTS_MAX).contains(&limit) {
         let message = format!("`fragment_limit`: expected 1 to {FRAGMENTS_MAX}, found {limit}");
         return Err(invalid(at, message));
     }
-    let rank_by = given(options, "rank_fragments_by").map(|rank| parse_score(at, rank));
+    let rank_by = options.rank_fragments_by.map(|rank| parse_score(at, rank));
     Ok(Compute::Highlight {
         attribute: attribute.to_owned(),
         form: HighlightOptions {
-            by: word(at, options, "fragment_by", &by)?.unwrap_or(FragmentBy::Sentence),
+            by: options
+                .fragment_by
+                .get()?
+                .map_or(FragmentBy::Sentence, |by| by.0),
             // At most 1,024.
             limit: limit as usize,
-            offsets: word(at, options, "include_offsets", &units)?,
+            offsets: options.include_offsets.get()?.map(|unit| unit.0),
         },
         rank_by: rank_by.transpose()?,
     })

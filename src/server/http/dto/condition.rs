@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use serde_json::{Map, Number, Value};
 
+use super::fields::FromJson;
 use super::json::wrong_type;
 use crate::error::{Error, Result};
 use crate::filter;
@@ -16,9 +17,23 @@ const REF_NEW: &str = "$ref_new";
 /// Operators that take a list. They treat an attribute missing from the new document as an empty list.
 const OF_LISTS: [&str; 4] = ["In", "NotIn", "ContainsAny", "NotContainsAny"];
 
+/// A filter on the stored document, in which `{"$ref_new": attribute}` stands for a value of the new one.
+#[cfg_attr(
+    test,
+    derive(schemars::JsonSchema),
+    schemars(rename = "Condition", with = "super::common::FilterExpr")
+)]
+pub(super) struct ConditionExpr(pub(super) Condition);
+
+impl FromJson<'_> for ConditionExpr {
+    fn from_json(path: &str, value: &Value) -> Result<Self> {
+        parse_condition(path, value).map(Self)
+    }
+}
+
 /// Parses a condition found under `root`. Errors: as `filter::parse_at`, and `Malformed` for a `$ref_new`
 /// that names no attribute.
-pub(super) fn parse_condition(root: &str, json: &Value) -> Result<Condition> {
+fn parse_condition(root: &str, json: &Value) -> Result<Condition> {
     let mut references = Vec::new();
     collect(root, json, &mut references)?;
     if references.is_empty() {

@@ -3,6 +3,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::fmt;
+use std::sync::Arc;
 
 use serde::de::{DeserializeSeed, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
@@ -10,7 +11,6 @@ use serde_json::{Map, Value};
 
 use super::escapes;
 use super::not_json::not_json;
-use super::value::Name;
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::runtime::Meter;
 
@@ -46,6 +46,9 @@ pub(super) fn room<T>(capacity: usize) -> usize {
             .saturating_add(HEAP_BYTES),
     }
 }
+
+/// A name shared among rows.
+pub(super) type Name = Arc<str>;
 
 /// A segment of a JSON path.
 #[derive(Debug, Clone)]

@@ -1,33 +1,41 @@
 //! The wire format: request bodies to typed requests, results to JSON. turbopuffer's vocabulary stops here.
 //!
-//! Owns: field names, shapes and their validation errors. Must not know: the engine, status codes, axum. Read `write.rs` first,
-//! and `json.rs` for error reporting.
+//! Owns: field names, shapes and their validation errors. Must not know: the engine, status codes, axum. Read `fields.rs` first,
+//! then `write.rs`, and `json.rs` for error reporting. Doc comments on request and response types are published in the OpenAPI
+//! document. Response fields are serialized in declaration order.
 
 mod aggregate;
 pub(super) mod bulk;
-pub(super) mod by_filter;
+mod by_filter;
+mod common;
 pub(super) mod compaction;
 mod compute;
 mod condition;
 mod escapes;
-pub(super) mod fields;
+mod fields;
 mod full_text;
 pub(super) mod json;
+mod limit;
+pub(super) mod load;
 pub(super) mod multi;
 pub(super) mod namespace;
 mod not_json;
 mod numbers;
+mod options;
 mod other_names;
 pub(super) mod query;
-pub(super) mod rank;
+mod rank;
 pub(super) mod recall;
 pub(super) mod reply;
-pub(super) mod rows;
+mod rows;
 pub(super) mod schema;
 mod score;
 pub(super) mod settings;
-mod shared;
-pub(super) mod value;
+pub(super) mod stats;
+pub(super) mod status;
+pub(super) mod subquery;
+mod value;
+mod views;
 pub(super) mod write;
 pub(super) mod written;
 

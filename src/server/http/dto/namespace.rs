@@ -1,10 +1,12 @@
 //! Namespace responses: schemas, metadata, listings.
 
+use std::collections::BTreeMap;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use serde_json::{Map, Value, json};
+use serde::Serialize;
 
-use super::full_text::full_text_view;
+use super::full_text::FullTextConfig;
 use crate::error::{Error, Result};
 use crate::namespace::describe::{Description, NamespacePage};
 use crate::types::{
@@ -20,71 +22,116 @@ const PAGE_NAMES_MAX: usize = 1_000;
 /// Format version, the first byte of a cursor.
 const CURSOR_VERSION: u8 = 1;
 
-/// Renders the schema for the schema endpoint; inapplicable options are null.
-pub(in crate::http) fn schema_view(schema: &NamespaceSchema) -> Value {
-    let mut view = Map::new();
-    if let Some(kind) = schema.id_kind {
-        let id = json!({"type": kind.name(), "filterable": null, "full_text_search": null});
-        view.insert("id".to_owned(), id);
-    }
-    for (name, attribute) in &schema.attributes {
-        let mut config = json!({
-            "type": attribute.kind.to_string(),
-            "filterable": attribute.filterable,
-            "full_text_search": attribute.full_text.as_ref().map(full_text_view),
-        });
-        if attribute.kind.is_vector() {
-            config["ann"] = json!(true);
-            // turbopuffer reports `filterable` as null for this attribute.
-            if name == "vector" {
-                config["filterable"] = Value::Null;
-            }
-        }
-        show_options(attribute, &mut config);
-        view.insert(name.clone(), config);
-    }
-    Value::Object(view)
+/// Attribute schemas by name.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(in crate::http) struct SchemaReply(BTreeMap<String, AttributeConfig>);
+
+/// The type and effective options of an attribute.
+#[derive(Serialize, Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+struct AttributeConfig {
+    /// Present for vectors. Metadata includes the metric.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ann: Option<AnnConfig>,
+    /// Whether queries can filter and sort by the attribute; null or absent where that does not apply.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(extend("nullable" = true)))]
+    filterable: Option<Option<bool>>,
+    /// The options of full-text search; null or absent if it is disabled.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(extend("nullable" = true)))]
+    full_text_search: Option<Option<FullTextConfig>>,
+    /// Present and true if `Fuzzy` filters are enabled.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    fuzzy: bool,
+    /// Present and true if glob filters are enabled.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    glob: bool,
+    /// Present and true if `Regex` filters are enabled.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    regex: bool,
+    /// Present for sparse vectors.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    sparse_knn: Option<MetricConfig>,
+    /// The type, such as `string` or `[128]f32`.
+    r#type: String,
 }
 
-/// Adds the options that both views show only when enabled.
-fn show_options(attribute: &AttributeSchema, config: &mut Value) {
-    let options = [
-        ("regex", attribute.regex),
-        ("glob", attribute.glob),
-        ("fuzzy", attribute.fuzzy),
-    ];
-    for (name, on) in options {
-        if on {
-            config[name] = json!(true);
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
+#[serde(untagged)]
+enum AnnConfig {
+    Flag(bool),
+    Metric(MetricConfig),
+}
+
+/// The metric of a vector index.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+struct MetricConfig {
+    /// The name of the metric.
+    distance_metric: &'static str,
+}
+
+impl From<DistanceMetric> for MetricConfig {
+    fn from(metric: DistanceMetric) -> Self {
+        Self {
+            distance_metric: metric.name(),
         }
     }
-    if attribute.kind == AttributeType::Sparse {
-        config["sparse_knn"] = json!({"distance_metric": DistanceMetric::DotProduct.name()});
+}
+
+impl From<&AttributeSchema> for AttributeConfig {
+    fn from(attribute: &AttributeSchema) -> Self {
+        let is_sparse = attribute.kind == AttributeType::Sparse;
+        Self {
+            ann: attribute.kind.is_vector().then_some(AnnConfig::Flag(true)),
+            filterable: Some(Some(attribute.filterable)),
+            full_text_search: attribute.full_text.as_ref().map(|text| Some(text.into())),
+            fuzzy: attribute.fuzzy,
+            glob: attribute.glob,
+            regex: attribute.regex,
+            sparse_knn: is_sparse.then(|| DistanceMetric::DotProduct.into()),
+            r#type: attribute.kind.to_string(),
+        }
     }
+}
+
+fn attribute_configs(schema: &NamespaceSchema) -> BTreeMap<String, AttributeConfig> {
+    let id = schema.id_kind.map(|kind| AttributeConfig {
+        r#type: kind.name().to_owned(),
+        ..AttributeConfig::default()
+    });
+    let id = id.map(|config| ("id".to_owned(), config));
+    let attributes = schema.attributes.iter();
+    let attributes = attributes.map(|(name, attribute)| (name.clone(), attribute.into()));
+    id.into_iter().chain(attributes).collect()
+}
+
+/// Renders the schema for the schema endpoint; inapplicable options are null.
+pub(in crate::http) fn schema_view(schema: &NamespaceSchema) -> SchemaReply {
+    let mut configs = attribute_configs(schema);
+    for (name, config) in &mut configs {
+        config.full_text_search.get_or_insert(None);
+        // turbopuffer reports `filterable` as null for these two.
+        if name == "id" || (name == "vector" && config.ann.is_some()) {
+            config.filterable = Some(None);
+        }
+    }
+    SchemaReply(configs)
 }
 
 /// Renders the schema for metadata: inapplicable options are omitted, and vectors include their metric.
-fn metadata_schema(schema: &NamespaceSchema) -> Value {
-    let mut view = Map::new();
-    if let Some(kind) = schema.id_kind {
-        view.insert("id".to_owned(), json!({"type": kind.name()}));
-    }
-    for (name, attribute) in &schema.attributes {
-        let kind = attribute.kind.to_string();
-        let mut config = match (attribute.kind.is_vector(), schema.metric) {
-            (true, Some(metric)) => {
-                json!({"type": kind, "ann": {"distance_metric": metric.name()}})
-            }
-            (true, None) => json!({"type": kind, "ann": true}),
-            (false, _) => json!({"type": kind, "filterable": attribute.filterable}),
-        };
-        if let Some(text) = &attribute.full_text {
-            config["full_text_search"] = full_text_view(text);
+fn metadata_schema(schema: &NamespaceSchema) -> SchemaReply {
+    let mut configs = attribute_configs(schema);
+    for vector in configs.values_mut().filter(|config| config.ann.is_some()) {
+        vector.filterable = None;
+        if let Some(metric) = schema.metric {
+            vector.ann = Some(AnnConfig::Metric(metric.into()));
         }
-        show_options(attribute, &mut config);
-        view.insert(name.clone(), config);
     }
-    Value::Object(view)
+    SchemaReply(configs)
 }
 
 /// The version of the metadata endpoint. The two differ in one field.
@@ -97,36 +144,100 @@ pub(in crate::http) enum MetadataVersion {
 }
 
 /// The metadata of a namespace.
-pub(in crate::http) fn metadata_view(description: &Description, version: MetadataVersion) -> Value {
-    let index = match (description.unindexed_rows, description.unindexed_bytes) {
-        (0, 0) => json!({"status": "up-to-date"}),
-        (rows, bytes) => {
-            json!({"status": "updating", "unindexed_bytes": bytes, "unindexed_rows": rows})
-        }
-    };
-    let encryption = match version {
-        MetadataVersion::V1 => json!({"sse": true}),
-        MetadataVersion::V2 => json!({"mode": "default"}),
-    };
-    let last_write_at = description.last_write_at.to_rfc3339();
-    let mut view = json!({
-        "schema": metadata_schema(&description.schema),
-        "approx_logical_bytes": description.bytes,
-        "approx_row_count": description.rows,
-        "created_at": description.created_at.to_rfc3339(),
-        "updated_at": last_write_at,
-        "last_write_at": last_write_at,
-        "encryption": encryption,
-        "index": index,
-    });
-    // Both are omitted unless set.
-    if description.settings.read_only {
-        view["read_only"] = json!(true);
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(in crate::http) struct Metadata {
+    /// Approximate logical size of all rows.
+    approx_logical_bytes: u64,
+    /// Approximate number of rows.
+    approx_row_count: u64,
+    /// The creation time in RFC 3339 format.
+    created_at: String,
+    encryption: Encryption,
+    index: IndexProgress,
+    /// The time of the last write in RFC 3339 format.
+    last_write_at: String,
+    /// Present if the namespace is pinned.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pinning: Option<PinningConfig>,
+    /// Present and true if writes are rejected.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    read_only: bool,
+    schema: SchemaReply,
+    /// An alias for `last_write_at`.
+    updated_at: String,
+}
+
+/// A constant for client compatibility: `{"sse": true}` in v1, `{"mode": "default"}` in v2.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(untagged)]
+enum Encryption {
+    V1 { sse: bool },
+    V2 { mode: &'static str },
+}
+
+/// The progress of indexing.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+struct IndexProgress {
+    /// Whether all rows are indexed.
+    status: IndexState,
+    /// Bytes left to index, while updating.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unindexed_bytes: Option<u64>,
+    /// Rows left to index, while updating.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unindexed_rows: Option<u64>,
+}
+
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
+#[serde(rename_all = "kebab-case")]
+enum IndexState {
+    UpToDate,
+    Updating,
+}
+
+/// The pinning of a namespace.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+struct PinningConfig {
+    /// Number of replicas requested.
+    replicas: u32,
+}
+
+/// Renders the metadata of a namespace.
+pub(in crate::http) fn metadata_view(
+    description: &Description,
+    version: MetadataVersion,
+) -> Metadata {
+    let is_updating = description.unindexed_rows > 0 || description.unindexed_bytes > 0;
+    let settings = &description.settings;
+    Metadata {
+        approx_logical_bytes: description.bytes,
+        approx_row_count: description.rows,
+        created_at: description.created_at.to_rfc3339(),
+        encryption: match version {
+            MetadataVersion::V1 => Encryption::V1 { sse: true },
+            MetadataVersion::V2 => Encryption::V2 { mode: "default" },
+        },
+        index: IndexProgress {
+            status: match is_updating {
+                true => IndexState::Updating,
+                false => IndexState::UpToDate,
+            },
+            unindexed_bytes: is_updating.then_some(description.unindexed_bytes),
+            unindexed_rows: is_updating.then_some(description.unindexed_rows),
+        },
+        last_write_at: description.last_write_at.to_rfc3339(),
+        pinning: settings.pinning.map(|pinning| PinningConfig {
+            replicas: pinning.replicas,
+        }),
+        read_only: settings.read_only,
+        schema: metadata_schema(&description.schema),
+        updated_at: description.last_write_at.to_rfc3339(),
     }
-    if let Some(pinning) = description.settings.pinning {
-        view["pinning"] = json!({"replicas": pinning.replicas});
-    }
-    view
 }
 
 /// A request to list namespaces.
@@ -186,16 +297,30 @@ fn cursor(name: &NamespaceName) -> String {
     URL_SAFE_NO_PAD.encode(bytes)
 }
 
-/// A page of the listing; the last one has no `next_cursor`.
-pub(in crate::http) fn list_view(page: &NamespacePage) -> Value {
-    let names: Vec<Value> = page
-        .names
-        .iter()
-        .map(|name| json!({"id": name.as_str()}))
-        .collect();
-    let mut view = json!({"namespaces": names});
-    if let Some(after) = &page.next_after {
-        view["next_cursor"] = json!(cursor(after));
+/// A page of namespaces.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(in crate::http) struct Namespaces {
+    /// The namespaces, sorted by name.
+    namespaces: Vec<NamespaceSummary>,
+    /// The cursor of the next page; absent on the last page.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    next_cursor: Option<String>,
+}
+
+/// A namespace in a listing.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+struct NamespaceSummary {
+    /// The name of the namespace.
+    id: String,
+}
+
+/// Renders a page of the listing.
+pub(in crate::http) fn list_view(page: &NamespacePage) -> Namespaces {
+    let names = page.names.iter().map(|name| name.as_str().to_owned());
+    Namespaces {
+        namespaces: names.map(|id| NamespaceSummary { id }).collect(),
+        next_cursor: page.next_after.as_ref().map(cursor),
     }
-    view
 }

@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 
+use super::fields::FromJson;
 use super::json::{clip, invalid, malformed, unsupported, wrong_type};
 use super::score::{is_score, parse_score};
 use crate::error::Result;
@@ -14,10 +15,25 @@ const AT: &str = "rank_by";
 /// An operator that is not supported for ranking.
 const NO_RANK: &str = "VectorDist";
 
+/// A ranking: `[attribute, "ANN" or "kNN", vector]`, `[attribute, "SparseKNN", weights]`, `[attribute, "asc" or "desc"]`,
+/// a list of such orders, or a score such as `[attribute, "BM25", text]`.
+#[cfg_attr(
+    test,
+    derive(schemars::JsonSchema),
+    schemars(rename = "RankBy", with = "Vec<Value>")
+)]
+pub(super) struct Ranking(pub(super) RankBy);
+
+impl FromJson<'_> for Ranking {
+    fn from_json(_: &str, value: &Value) -> Result<Self> {
+        parse_rank(value).map(Self)
+    }
+}
+
 /// Parses `rank_by`.
 ///
 /// Errors: `Malformed` for unknown forms, `InvalidRequest` for unsupported forms and empty or oversized lists.
-pub(super) fn parse_rank(value: &Value) -> Result<RankBy> {
+fn parse_rank(value: &Value) -> Result<RankBy> {
     let Value::Array(parts) = value else {
         return Err(wrong_type(AT, value, "a sequence"));
     };

@@ -2,39 +2,35 @@
 
 use serde::Serialize;
 
-use super::fields::{FILTER, Field, Shape, field, is_known, names};
-use super::json::{invalid, parse_object, unknown_field};
-use super::query::{VectorEncoding, given, parse_flag, parse_target_recall, unsigned};
-use super::rank::parse_rank;
-use super::reply::{Rows, encode};
-use super::shared::TARGET_RECALL;
+use super::common::{FilterExpr, VectorEncoding};
+use super::fields::{Object, Optional, object};
+use super::json::{invalid, parse_object};
+use super::options::TargetRecall;
+use super::rank::Ranking;
+use super::reply::encode;
+use super::views::Rows;
 use crate::error::{Error, Result};
-use crate::filter;
 use crate::query::reply::{QueryResponse, RecallReport, SubqueryResult};
 use crate::query::request::{Consistency, QueryRequest, RankBy, Recall, Subquery};
 use crate::runtime::Meter;
 
-/// The fields of a recall request.
-pub(in crate::http) const FIELDS: [Field; 6] = [
-    field("num", Shape::Count, "How many searches; 25 if absent."),
-    field("top_k", Shape::Count, "Rows of each; 10 if absent."),
-    field("filters", FILTER, "Which rows are searched."),
-    field(
-        "include_ground_truth",
-        Shape::Flag,
-        "Whether the true nearest rows come back.",
-    ),
-    field(
-        "rank_by",
-        Shape::Named("RankBy"),
-        "One search by a vector instead.",
-    ),
-    field(
-        TARGET_RECALL,
-        Shape::Number,
-        "What searches aim at, as in a query.",
-    ),
-];
+object! {
+    /// A request to compare approximate with exhaustive search.
+    pub(in crate::http) struct RecallQuery<'a> {
+        /// Number of searches. Defaults to 25.
+        num: Optional<'a, usize>,
+        /// Number of rows in each search. Defaults to 10.
+        top_k: Optional<'a, usize>,
+        /// Restricts the searches to matching rows.
+        filters: Optional<'a, FilterExpr>,
+        /// Whether to return the true nearest neighbors.
+        include_ground_truth: Optional<'a, bool>,
+        /// A single vector search to run instead of sampled ones.
+        rank_by: Optional<'a, Ranking>,
+        /// The recall that the searches aim for, as in a query.
+        target_recall: Optional<'a, TargetRecall>,
+    }
+}
 
 /// Defaults for `num` and `top_k`.
 const SEARCHES: usize = 25;
@@ -44,39 +40,26 @@ const TOP_K: usize = 10;
 ///
 /// Errors: `InvalidRequest` for invalid JSON or values, `Malformed` for a wrong shape, or the meter's error.
 pub(in crate::http) fn parse_recall(body: &[u8], seed: u64, meter: &Meter) -> Result<QueryRequest> {
-    let fields = parse_object(body, meter)?;
-    if let Some(name) = fields.keys().find(|name| !is_known(&FIELDS, name)) {
-        return Err(unknown_field(name, &names(&FIELDS)));
-    }
-    let count = |name: &str, default: usize| match given(&fields, name) {
-        None => Ok::<_, Error>(default),
-        Some(value) => {
-            let count = unsigned(name, value)?;
-            Ok(usize::try_from(count).unwrap_or(usize::MAX))
-        }
-    };
-    let rank_by = match given(&fields, "rank_by") {
+    let entries = parse_object(body, meter)?;
+    let query = RecallQuery::read("", &entries)?;
+    let rank_by = match query.rank_by.get()? {
         None => None,
-        Some(value) => match parse_rank(value)? {
-            RankBy::Vector {
-                attribute, vector, ..
-            } => Some((attribute, vector)),
-            _ => return Err(invalid("rank_by", "expected a ranking by a vector")),
-        },
+        Some(Ranking(RankBy::Vector {
+            attribute, vector, ..
+        })) => Some((attribute, vector)),
+        Some(_) => return Err(invalid("rank_by", "expected a ranking by a vector")),
     };
-    let searches = match rank_by {
-        None => count("num", SEARCHES)?,
-        Some(_) => count("num", 1)?,
-    };
+    let default = if rank_by.is_some() { 1 } else { SEARCHES };
+    let searches = query.num.get()?.unwrap_or(default);
     if rank_by.is_some() && searches != 1 {
         return Err(invalid("num", "must be 1 or omitted with `rank_by`"));
     }
     let ask = Subquery::Recall(Recall {
         searches,
         rank_by,
-        top_k: count("top_k", TOP_K)?,
-        filter: given(&fields, "filters").map(filter::parse).transpose()?,
-        with_truth: parse_flag(&fields, "include_ground_truth")?,
+        top_k: query.top_k.get()?.unwrap_or(TOP_K),
+        filter: query.filters.get()?.map(|filter| filter.0),
+        with_truth: query.include_ground_truth.get()?.unwrap_or(false),
         seed,
     });
     Ok(QueryRequest {
@@ -85,25 +68,35 @@ pub(in crate::http) fn parse_recall(body: &[u8], seed: u64, meter: &Meter) -> Re
         explain: false,
         explain_rows: false,
         plan: None,
-        target_recall: parse_target_recall(&fields)?,
+        target_recall: query.target_recall.get()?.map(|recall| recall.0),
         consistency: Consistency::Strong,
         as_of: None,
         allow_degraded: false,
     })
 }
 
+/// The result of a recall measurement.
 #[derive(Serialize)]
-struct RecallView<'a> {
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(in crate::http) struct RecallReply<'a> {
+    /// Average fraction of the true nearest neighbors that were found.
     avg_recall: f64,
+    /// Average number of rows from an exhaustive search.
     avg_exhaustive_count: f64,
+    /// Average number of rows from an approximate search.
     avg_ann_count: f64,
+    /// The exact result of each search, with `include_ground_truth`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    ground_truth: Option<Vec<TruthView<'a>>>,
+    ground_truth: Option<Vec<GroundTruth<'a>>>,
 }
 
+/// The exact result of a search.
 #[derive(Serialize)]
-struct TruthView<'a> {
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+struct GroundTruth<'a> {
+    /// The vector searched for.
     query_vector: &'a [f32],
+    /// The true nearest neighbors.
     nearest_neighbors: Rows<'a>,
 }
 
@@ -115,10 +108,10 @@ pub(in crate::http) fn encode_recall(answers: &QueryResponse) -> Result<Vec<u8>>
     encode(&view(report))
 }
 
-fn view(report: &RecallReport) -> RecallView<'_> {
+fn view(report: &RecallReport) -> RecallReply<'_> {
     let encoding = VectorEncoding::Float;
     let truth = report.truth.as_ref().map(|truth| {
-        let searches = truth.iter().map(|search| TruthView {
+        let searches = truth.iter().map(|search| GroundTruth {
             query_vector: &search.vector,
             nearest_neighbors: Rows {
                 rows: &search.nearest,
@@ -127,7 +120,7 @@ fn view(report: &RecallReport) -> RecallView<'_> {
         });
         searches.collect()
     });
-    RecallView {
+    RecallReply {
         avg_recall: report.recall,
         avg_exhaustive_count: report.exhaustive_count,
         avg_ann_count: report.ann_count,

@@ -1,22 +1,13 @@
 //! Query responses, serialized directly from borrowed rows.
 
-use std::ops::Range;
-use std::sync::Arc;
+use serde::Serialize;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-use chrono::{DateTime, SecondsFormat};
-use serde::ser::{SerializeMap, SerializeSeq};
-use serde::{Serialize, Serializer};
-use serde_json::{Value as Json, json};
-
-use super::query::{AnswerForm, VectorEncoding};
+use super::common::VectorEncoding;
+use super::query::AnswerForm;
+use super::views::{GroupsView, Rows, TotalsView};
 use crate::error::{Error, Result};
-use crate::query::reply::{
-    ComputedValue, Coverage, Dist, Explanation, Group, QueryResponse, Row, SubqueryResult, Total,
-};
-use crate::text::Fragment;
-use crate::types::{DocId, Timestamp, Value};
+use crate::query::reply::{ComputedValue, Coverage, QueryResponse, Row, SubqueryResult};
+use crate::types::{DocId, Value};
 
 /// Minimum billable bytes per query, as in turbopuffer.
 const BILLED_BYTES_MIN: u64 = 256_000_000;
@@ -24,112 +15,136 @@ const BILLED_BYTES_MIN: u64 = 256_000_000;
 /// Size of a response without its rows.
 const HEAD_BYTES: usize = 768;
 
-struct QueryReply<'a> {
-    answers: &'a QueryResponse,
-    form: AnswerForm,
-    billing: Billing,
+/// The response to a query request.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(in crate::http) struct QueryReply<'a> {
+    #[serde(flatten)]
+    result: QueryResult<'a>,
+    /// The results of `queries`: one for each query, or one in all if they are fused.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    results: Option<Vec<QueryResult<'a>>>,
+    /// The cursor of the next page, if the query has a `cursor`; null on the last page.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(extend("nullable" = true)))]
+    next_cursor: Option<Option<String>>,
+    billing: QueryBilling,
     performance: Performance,
+    /// Present if `allow_degraded` caused segments to be skipped.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    degraded: Option<Degradation<'a>>,
 }
 
-impl Serialize for QueryReply<'_> {
-    fn serialize<S: Serializer>(&self, out: S) -> std::result::Result<S::Ok, S::Error> {
-        let mut map = out.serialize_map(None)?;
-        let encoding = self.form.encoding;
-        if self.form.is_multi {
-            let views = self.answers.found.iter();
-            let views: Vec<_> = views.map(|found| FoundView { found, encoding }).collect();
-            map.serialize_entry("results", &views)?;
-        } else {
-            for found in &self.answers.found {
-                found_entry(&mut map, found, encoding)?;
-            }
-        }
-        if let Some(pages_of) = self.form.pages_of {
-            let next = self.answers.next.as_ref();
-            map.serialize_entry("next_cursor", &next.map(|next| next.to_text(pages_of)))?;
-        }
-        map.serialize_entry("billing", &self.billing)?;
-        map.serialize_entry("performance", &self.performance)?;
-        if let Some(degraded) = &self.answers.degraded {
-            let view = DegradedView {
-                segments: &degraded.segments,
-                rows_missing: degraded.rows_missing,
-            };
-            map.serialize_entry("degraded", &view)?;
-        }
-        map.end()
-    }
+/// The result of a single query.
+#[derive(Serialize, Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+struct QueryResult<'a> {
+    /// The rows, in rank order.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    rows: Option<Rows<'a>>,
+    /// Aggregates by label, for a query without `group_by`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    aggregations: Option<TotalsView<'a>>,
+    /// Keys and aggregates of each group, for a query with `group_by`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    aggregation_groups: Option<GroupsView<'a>>,
 }
 
-/// The result of one subquery.
-struct FoundView<'a> {
-    found: &'a SubqueryResult,
-    encoding: VectorEncoding,
-}
-
-impl Serialize for FoundView<'_> {
-    fn serialize<S: Serializer>(&self, out: S) -> std::result::Result<S::Ok, S::Error> {
-        let mut map = out.serialize_map(Some(1))?;
-        found_entry(&mut map, self.found, self.encoding)?;
-        map.end()
-    }
-}
-
-/// Writes a subquery's result under the key for its kind.
-fn found_entry<M: SerializeMap>(
-    map: &mut M,
-    found: &SubqueryResult,
-    encoding: VectorEncoding,
-) -> std::result::Result<(), M::Error> {
-    match found {
-        SubqueryResult::Rows(rows) => map.serialize_entry("rows", &Rows { rows, encoding }),
-        SubqueryResult::Totals(totals) => map.serialize_entry("aggregations", &TotalsView(totals)),
-        SubqueryResult::Groups {
-            keys,
-            labels,
-            groups,
-        } => map.serialize_entry(
-            "aggregation_groups",
-            &GroupsView {
+impl<'a> QueryResult<'a> {
+    fn new(found: &'a SubqueryResult, encoding: VectorEncoding) -> Self {
+        let mut result = Self::default();
+        match found {
+            SubqueryResult::Rows(rows) => result.rows = Some(Rows { rows, encoding }),
+            SubqueryResult::Totals(totals) => result.aggregations = Some(TotalsView(totals)),
+            SubqueryResult::Groups {
                 keys,
                 labels,
                 groups,
-            },
-        ),
-        // Both have their own response formats.
-        SubqueryResult::Recall(_) | SubqueryResult::Plan(_) => Ok(()),
+            } => {
+                result.aggregation_groups = Some(GroupsView {
+                    keys,
+                    labels,
+                    groups,
+                });
+            }
+            // Both have their own response formats.
+            SubqueryResult::Recall(_) | SubqueryResult::Plan(_) => {}
+        }
+        result
     }
 }
 
+/// The execution plan of a query.
 #[derive(Serialize)]
-struct DegradedView<'a> {
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Plan"))]
+pub(in crate::http) struct PlanReply {
+    /// The plan as human-readable text.
+    pub(in crate::http) plan_text: String,
+}
+
+/// The data missing from a degraded result.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Degraded"))]
+struct Degradation<'a> {
+    /// Ids of the skipped segments.
     segments: &'a [String],
+    /// Number of rows in them.
     rows_missing: u64,
 }
 
-#[derive(Serialize)]
-struct Billing {
+/// The usage of a query, as turbopuffer counts it.
+#[derive(Serialize, Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(super) struct QueryBilling {
+    /// Logical bytes searched.
     billable_logical_bytes_queried: u64,
+    /// Logical bytes returned.
     billable_logical_bytes_returned: u64,
 }
 
+/// Timings and I/O of a query.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct Performance {
+    /// Fraction of bytes read from the memory or disk cache.
     cache_hit_ratio: f64,
-    cache_temperature: &'static str,
+    /// The main source of the bytes read: memory (`hot`), either cache (`warm`) or the object store (`cold`).
+    cache_temperature: Temperature,
+    /// Milliseconds since the request arrived.
     server_total_ms: u64,
+    /// Milliseconds spent executing the query.
     query_execution_ms: u64,
+    /// An alias for `unindexed_rows`.
     exhaustive_search_count: u64,
+    /// Approximate number of rows in the namespace.
     approx_namespace_size: u64,
+    /// The sequence number of the state that was read.
     as_of_seq: u64,
+    /// Sequential round trips to the object store.
     round_trips: u64,
+    /// Read requests to the object store.
     store_gets: u64,
+    /// Bytes read from the object store.
     store_bytes: u64,
+    /// Bytes read from the disk cache.
     disk_bytes: u64,
+    /// Bytes read from memory.
     memory_bytes: u64,
+    /// Rows searched without an index.
     unindexed_rows: u64,
+    /// Number of segments searched.
     segments_searched: u64,
+    /// Number of segments skipped because they cannot match.
     segments_pruned: u64,
+}
+
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
+#[serde(rename_all = "lowercase")]
+enum Temperature {
+    Hot,
+    Warm,
+    Cold,
 }
 
 /// Minimum fraction of bytes read from memory for a query to count as hot.
@@ -166,13 +181,13 @@ fn share(bytes: u64, coverage: &Coverage) -> f64 {
 }
 
 /// Classifies a query by the source of most of its bytes. Even a hot one reads its freshness proof from the store.
-fn temperature(coverage: &Coverage) -> &'static str {
+fn temperature(coverage: &Coverage) -> Temperature {
     if share(coverage.memory_bytes, coverage) >= HOT_SHARE {
-        "hot"
+        Temperature::Hot
     } else if share(coverage.store_bytes, coverage) <= 0.5 {
-        "warm"
+        Temperature::Warm
     } else {
-        "cold"
+        Temperature::Cold
     }
 }
 
@@ -182,14 +197,28 @@ pub(in crate::http) fn encode_query(
     form: AnswerForm,
     elapsed_ms: u64,
 ) -> Result<Vec<u8>> {
+    let found = answers.found.iter();
+    let mut results = found.map(|found| QueryResult::new(found, form.encoding));
+    let (result, results) = match form.is_multi {
+        true => (QueryResult::default(), Some(results.collect())),
+        false => (results.next().unwrap_or_default(), None),
+    };
+    let next = answers.next.as_ref();
     encode(&QueryReply {
-        answers,
-        form,
-        billing: Billing {
+        result,
+        results,
+        next_cursor: form
+            .pages_of
+            .map(|query| next.map(|next| next.to_text(query))),
+        billing: QueryBilling {
             billable_logical_bytes_queried: answers.coverage.bytes_total.max(BILLED_BYTES_MIN),
             billable_logical_bytes_returned: answers.found.iter().map(found_bytes).sum(),
         },
         performance: Performance::new(&answers.coverage, elapsed_ms),
+        degraded: answers.degraded.as_ref().map(|degraded| Degradation {
+            segments: &degraded.segments,
+            rows_missing: degraded.rows_missing,
+        }),
     })
 }
 
@@ -199,218 +228,6 @@ pub(in crate::http) fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>> {
     serde_json::to_writer(&mut bytes, value)
         .map_err(|error| Error::internal("cannot encode the response").with_source(error))?;
     Ok(bytes)
-}
-
-/// Rows in order.
-pub(super) struct Rows<'a> {
-    pub(super) rows: &'a [Row],
-    pub(super) encoding: VectorEncoding,
-}
-
-impl Serialize for Rows<'_> {
-    fn serialize<S: Serializer>(&self, out: S) -> std::result::Result<S::Ok, S::Error> {
-        let encoding = self.encoding;
-        out.collect_seq(self.rows.iter().map(|row| RowView { row, encoding }))
-    }
-}
-
-struct RowView<'a> {
-    row: &'a Row,
-    encoding: VectorEncoding,
-}
-
-impl Serialize for RowView<'_> {
-    fn serialize<S: Serializer>(&self, out: S) -> std::result::Result<S::Ok, S::Error> {
-        let mut map = out.serialize_map(None)?;
-        map.serialize_entry("id", &IdView(&self.row.id))?;
-        if let Some(dist) = self.row.dist {
-            map.serialize_entry("$dist", &DistView(dist))?;
-        }
-        for (name, value) in &self.row.attributes {
-            // The API leaves missing attributes out.
-            if *value != Value::Null {
-                let encoding = self.encoding;
-                map.serialize_entry(&**name, &ValueView { value, encoding })?;
-            }
-        }
-        for (name, computed) in &self.row.computed {
-            match computed {
-                ComputedValue::Dist(dist) => map.serialize_entry(&**name, &DistView(*dist))?,
-                ComputedValue::Fragments(fragments) => {
-                    let fragments: Vec<Json> = fragments.iter().map(fragment_view).collect();
-                    map.serialize_entry(&**name, &fragments)?;
-                }
-            }
-        }
-        if !self.row.explained.is_empty() {
-            let explained = self.row.explained.iter().map(explanation_view);
-            map.serialize_entry("$explain", &explained.collect::<Vec<Json>>())?;
-        }
-        map.end()
-    }
-}
-
-fn fragment_view(fragment: &Fragment) -> Json {
-    let mut view = json!({"text": fragment.text});
-    if let Some(place) = &fragment.place {
-        let ends = |range: &Range<usize>| [range.start, range.end];
-        view["fragment_range"] = json!(ends(&place.range));
-        view["match_ranges"] = place.matches.iter().map(|one| json!(ends(one))).collect();
-        if let Some(element) = place.element {
-            view["array_index"] = json!(element);
-        }
-    }
-    view
-}
-
-fn explanation_view(one: &Explanation) -> Json {
-    let mut view = json!({
-        "query": one.query,
-        "rank": one.rank,
-        "terms": one.terms,
-        "filtered_out": one.filtered_out,
-    });
-    if let Some(dist) = one.dist {
-        view["dist"] = json!(DistView(dist));
-    }
-    view
-}
-
-struct DistView(Dist);
-
-impl Serialize for DistView {
-    fn serialize<S: Serializer>(&self, out: S) -> std::result::Result<S::Ok, S::Error> {
-        match self.0 {
-            // Print with `f32` precision if the value is in range.
-            Dist::Distance(distance) if (distance as f32).is_finite() => {
-                out.serialize_f32(distance as f32)
-            }
-            Dist::Distance(distance) => out.serialize_f64(distance),
-            Dist::Score(score) => out.serialize_f64(score),
-        }
-    }
-}
-
-struct TotalsView<'a>(&'a [(Arc<str>, Total)]);
-
-impl Serialize for TotalsView<'_> {
-    fn serialize<S: Serializer>(&self, out: S) -> std::result::Result<S::Ok, S::Error> {
-        let totals = self.0.iter();
-        out.collect_map(totals.map(|(label, total)| (&**label, TotalView(*total))))
-    }
-}
-
-struct TotalView(Total);
-
-impl Serialize for TotalView {
-    fn serialize<S: Serializer>(&self, out: S) -> std::result::Result<S::Ok, S::Error> {
-        match self.0 {
-            Total::Integer(total) => out.serialize_i128(total),
-            Total::Float(total) => out.serialize_f64(total),
-            Total::Datetime(time) => out.serialize_str(&nanoseconds(time)),
-            Total::Missing => out.serialize_unit(),
-        }
-    }
-}
-
-struct GroupsView<'a> {
-    keys: &'a [Arc<str>],
-    labels: &'a [Arc<str>],
-    groups: &'a [Group],
-}
-
-impl Serialize for GroupsView<'_> {
-    fn serialize<S: Serializer>(&self, out: S) -> std::result::Result<S::Ok, S::Error> {
-        out.collect_seq(
-            self.groups
-                .iter()
-                .map(|group| GroupView { all: self, group }),
-        )
-    }
-}
-
-struct GroupView<'a> {
-    all: &'a GroupsView<'a>,
-    group: &'a Group,
-}
-
-impl Serialize for GroupView<'_> {
-    fn serialize<S: Serializer>(&self, out: S) -> std::result::Result<S::Ok, S::Error> {
-        let mut map = out.serialize_map(None)?;
-        for (name, value) in self.all.keys.iter().zip(&self.group.key) {
-            let encoding = VectorEncoding::Float;
-            map.serialize_entry(&**name, &ValueView { value, encoding })?;
-        }
-        for (label, total) in self.all.labels.iter().zip(&self.group.totals) {
-            map.serialize_entry(&**label, &TotalView(*total))?;
-        }
-        map.end()
-    }
-}
-
-/// An id as a JSON number or string.
-pub(super) struct IdView<'a>(pub(super) &'a DocId);
-
-impl Serialize for IdView<'_> {
-    fn serialize<S: Serializer>(&self, out: S) -> std::result::Result<S::Ok, S::Error> {
-        match self.0 {
-            DocId::Uint(id) => out.serialize_u64(*id),
-            DocId::Uuid(id) => out.collect_str(&id.as_hyphenated()),
-            DocId::String(id) => out.serialize_str(id),
-        }
-    }
-}
-
-struct ValueView<'a> {
-    value: &'a Value,
-    encoding: VectorEncoding,
-}
-
-impl Serialize for ValueView<'_> {
-    fn serialize<S: Serializer>(&self, out: S) -> std::result::Result<S::Ok, S::Error> {
-        match self.value {
-            Value::Null => out.serialize_unit(),
-            Value::Bool(value) => out.serialize_bool(*value),
-            Value::Int(value) => out.serialize_i64(*value),
-            Value::Uint(value) => out.serialize_u64(*value),
-            Value::Float(value) => out.serialize_f64(*value),
-            Value::Datetime(time) => out.serialize_str(&nanoseconds(*time)),
-            Value::Uuid(id) => out.collect_str(&id.as_hyphenated()),
-            Value::String(text) => out.serialize_str(text),
-            Value::Bytes(bytes) => out.serialize_str(&STANDARD.encode(bytes)),
-            Value::Sparse(entries) => {
-                out.collect_map(entries.iter().map(|(dim, weight)| (&**dim, weight)))
-            }
-            Value::Array(values) => {
-                let encoding = self.encoding;
-                out.collect_seq(values.iter().map(|value| ValueView { value, encoding }))
-            }
-            Value::Vector(numbers) => match self.encoding {
-                VectorEncoding::Float => {
-                    let mut list = out.serialize_seq(Some(numbers.len()))?;
-                    for number in numbers.iter() {
-                        list.serialize_element(number)?;
-                    }
-                    list.end()
-                }
-                VectorEncoding::Base64 => {
-                    let bytes: Vec<u8> = numbers
-                        .iter()
-                        .flat_map(|number| number.to_le_bytes())
-                        .collect();
-                    out.serialize_str(&STANDARD.encode(bytes))
-                }
-            },
-        }
-    }
-}
-
-/// Formats as `2024-03-02T00:00:00.000000000Z`, or as raw milliseconds if out of calendar range.
-fn nanoseconds(time: Timestamp) -> String {
-    DateTime::from_timestamp_millis(time.0).map_or_else(
-        || time.0.to_string(),
-        |time| time.to_rfc3339_opts(SecondsFormat::Nanos, true),
-    )
 }
 
 /// Logical bytes of a subquery's result; an aggregate counts as 8.

@@ -7,8 +7,8 @@ use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue as RawJson;
 
 use super::escapes;
-use super::json::{HEAP_BYTES, Scope, Step, expected, room, shape};
-use super::value::{AnyRaw, Name, Names};
+use super::json::{HEAP_BYTES, Name, Scope, Step, expected, room, shape};
+use super::value::{AnyRaw, Names};
 use crate::error::{Error, Result};
 use crate::types::document::{Document, RawValue};
 
@@ -65,6 +65,18 @@ impl<'de> Visitor<'de> for Rows<'_> {
 
 /// Reads one document.
 #[derive(Debug, Clone, Copy)]
+#[cfg_attr(
+    test,
+    derive(schemars::JsonSchema),
+    schemars(
+        rename = "Document",
+        with = "serde_json::Map<String, serde_json::Value>"
+    )
+)]
+#[cfg_attr(test, schemars(
+    description = "An id and attributes. A vector is a list of numbers, or base64 of little-endian float32.",
+    extend("required" = ["id"], "properties" = {"id": {"$ref": "#/components/schemas/Id"}})
+))]
 pub(super) struct Row<'a> {
     pub(super) rows: Rows<'a>,
     /// The row's index in its batch.
@@ -225,6 +237,15 @@ impl<'de> Visitor<'de> for Cells<'_> {
 
 /// Reads `upsert_columns` into documents; `None` for null.
 #[derive(Debug, Clone, Copy)]
+#[cfg_attr(
+    test,
+    derive(schemars::JsonSchema),
+    schemars(with = "std::collections::BTreeMap<String, Vec<serde_json::Value>>")
+)]
+#[cfg_attr(test, schemars(
+    description = "Documents as lists of equal length, one for each attribute.",
+    extend("required" = ["id"], "properties" = {"id": {"type": "array", "items": {"$ref": "#/components/schemas/Id"}}})
+))]
 pub(super) struct Columns<'a>(pub(super) Rows<'a>);
 
 impl<'de> DeserializeSeed<'de> for Columns<'_> {

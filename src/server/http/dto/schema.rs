@@ -1,111 +1,156 @@
 //! Schema syntax in requests: a type name, or an object with a type and options.
 
-use serde_json::{Map, Value};
+use serde_json::Value;
 
-use super::fields::{Field, Shape, field, names};
-use super::full_text::parse_full_text;
+use super::common::{BoolOr, Keyword};
+use super::fields::{FromJson, Lazy, Object, Optional, as_object, child_path, object, required};
+use super::full_text::FullTextOptions;
 use super::json::{
-    clip, invalid, malformed, parse_object, unknown_field, unknown_variant, unsupported, wrong_type,
+    clip, invalid, malformed, parse_object, unknown_field, unknown_variant, unsupported,
 };
 use crate::error::{Error, Result};
 use crate::runtime::Meter;
 use crate::types::document::{AttributeSpec, SchemaSpec};
 use crate::types::{AttributeType, DistanceMetric, IdKind, schema};
 
-/// The options of an attribute.
-pub(in crate::http) const OPTIONS: [Field; 10] = [
-    field(
-        "type",
-        Shape::Text,
-        "Such as string, []int, [128]f32, {}f16; needed with every option but `drop`.",
-    ),
-    field(
-        "filterable",
-        Shape::Flag,
-        "Whether filters and orders may name it.",
-    ),
-    field(
-        "ann",
-        Shape::Either(&[Shape::Flag, Shape::Map(&Shape::Any)]),
-        "For vectors: true, or {\"distance_metric\": ...}.",
-    ),
-    field(
-        "full_text_search",
-        Shape::Either(&[Shape::Flag, Shape::Map(&Shape::Any)]),
-        "For text: true, or its options, such as {\"language\": \"german\", \"stemming\": true}.",
-    ),
-    field("regex", Shape::Flag, "Whether `Regex` may name it."),
-    field("glob", Shape::Flag, "Whether globs may name it."),
-    field("fuzzy", Shape::Flag, "Whether `Fuzzy` may name it."),
-    field(
-        "sparse_knn",
-        Shape::Map(&Shape::Text),
-        "For sparse vectors: {\"distance_metric\": \"dot_product\"}.",
-    ),
-    field("embed", Shape::Any, "Only null in this version."),
-    field("drop", Shape::Flag, "Removes the attribute; stands alone."),
-];
+object! {
+    /// A type and its options.
+    #[schemars(inline)]
+    struct AttributeOptions<'a> {
+        /// The type, such as `string`, `[]int`, `[128]f32` or `{}f16`. Required unless `drop` is true.
+        r#type: Lazy<'a, &'a str>,
+        /// Whether queries can filter and sort by the attribute.
+        filterable: Optional<'a, bool>,
+        /// Configures the index of a vector attribute.
+        ann: Optional<'a, BoolOr<AnnOptions>>,
+        /// Enables full-text search on a text attribute.
+        full_text_search: Optional<'a, BoolOr<FullTextOptions<'a>>>,
+        /// Whether `Regex` filters can use the attribute.
+        regex: Optional<'a, bool>,
+        /// Whether glob filters can use the attribute.
+        glob: Optional<'a, bool>,
+        /// Whether `Fuzzy` filters can use the attribute.
+        fuzzy: Optional<'a, bool>,
+        /// Configures the index of a sparse vector attribute.
+        sparse_knn: Optional<'a, SparseOptions<'a>>,
+        /// Not supported: must be null or false.
+        embed: Option<&'a Value>,
+        /// Removes the attribute. Cannot be combined with other options.
+        drop: Optional<'a, bool>,
+    }
+}
 
-/// Parses a map of attributes; `at` is the map's own path, empty for a whole body.
+object! {
+    #[schemars(inline)]
+    struct AnnOptions {
+        /// The distance metric of the namespace.
+        distance_metric: Option<Keyword<DistanceMetric>>,
+        /// Not supported: must be null or false.
+        late_interaction: Option<OnlyFalse>,
+    }
+}
+
+object! {
+    #[schemars(inline, extend("required" = ["distance_metric"]))]
+    struct SparseOptions<'a> {
+        /// The metric, which must be `dot_product`.
+        distance_metric: Lazy<'a, &'a str>,
+    }
+}
+
+/// The switch of an unsupported feature.
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline, with = "bool"))]
+struct OnlyFalse;
+
+impl FromJson<'_> for OnlyFalse {
+    fn from_json(path: &str, value: &Value) -> Result<Self> {
+        match value {
+            Value::Bool(false) => Ok(Self),
+            _ => Err(unsupported(format!("`{path}`"))),
+        }
+    }
+}
+
+/// The schema of an attribute: a type name, or a type with options.
+#[cfg_attr(
+    test,
+    derive(schemars::JsonSchema),
+    schemars(untagged, rename = "AttributeSchema")
+)]
+enum Declaration<'a> {
+    Type(&'a str),
+    Options(Box<AttributeOptions<'a>>),
+}
+
+impl<'a> FromJson<'a> for Declaration<'a> {
+    fn from_json(path: &str, value: &'a Value) -> Result<Self> {
+        if let Value::String(name) = value {
+            return Ok(Self::Type(name));
+        }
+        let entries = as_object(path, value, "a type name or a map")?;
+        // `check_options` rejects unknown options once the type is known.
+        let (options, _) = AttributeOptions::read_known(path, entries)?;
+        Ok(Self::Options(Box::new(options)))
+    }
+}
+
+/// Attribute schemas by name. `id` declares the type of ids: `uint`, `uuid` or `string`.
+#[cfg_attr(
+    test,
+    derive(schemars::JsonSchema),
+    schemars(
+        rename = "Schema",
+        with = "std::collections::BTreeMap<String, Declaration<'static>>"
+    )
+)]
+pub(in crate::http) struct SchemaUpdate(pub(super) SchemaSpec);
+
+impl FromJson<'_> for SchemaUpdate {
+    fn from_json(path: &str, value: &Value) -> Result<Self> {
+        let mut spec = SchemaSpec::default();
+        for (name, json) in as_object(path, value, "a map")? {
+            let (path, is_id) = (child_path(path, name), name == "id");
+            if !is_id {
+                schema::validate_attribute_name(name)?;
+            }
+            let declaration = Declaration::from_json(&path, json)?;
+            match (is_id, is_drop(&path, &declaration, json)?) {
+                (true, true) => return Err(invalid(&path, "`id` cannot be dropped")),
+                (true, false) => spec.id_kind = Some(parse_id_kind(&path, &declaration, json)?),
+                (false, true) => {
+                    spec.drops.insert(name.clone());
+                }
+                (false, false) => {
+                    let attribute = parse_attribute(&path, &declaration, json)?;
+                    spec.attributes.insert(name.clone(), attribute);
+                }
+            }
+        }
+        Ok(Self(spec))
+    }
+}
+
+/// Parses the body of a schema update: the bare map of attributes.
 ///
 /// Errors: `Malformed` for wrong shapes and unknown types, `InvalidRequest` for unsupported features.
-pub(super) fn parse_schema(at: &str, value: &Value) -> Result<SchemaSpec> {
-    let Value::Object(fields) = value else {
-        return Err(wrong_type(at, value, "a map"));
-    };
-    let mut spec = SchemaSpec::default();
-    for (name, config) in fields {
-        let path = match at {
-            "" => name.clone(),
-            at => format!("{at}.{name}"),
-        };
-        if name == "id" {
-            if is_drop(&path, config)? {
-                return Err(invalid(&path, "`id` cannot be dropped"));
-            }
-            spec.id_kind = Some(parse_id_kind(&path, config)?);
-            continue;
-        }
-        schema::validate_attribute_name(name)?;
-        if is_drop(&path, config)? {
-            spec.drops.insert(name.clone());
-            continue;
-        }
-        spec.attributes
-            .insert(name.clone(), parse_attribute(&path, config)?);
-    }
-    Ok(spec)
-}
-
-/// Parses the body of a schema update: the bare map of attributes. Errors: as [`parse_schema`].
 pub(in crate::http) fn parse_schema_body(body: &[u8], meter: &Meter) -> Result<SchemaSpec> {
-    parse_schema("", &Value::Object(parse_object(body, meter)?))
+    Ok(SchemaUpdate::from_json("", &Value::Object(parse_object(body, meter)?))?.0)
 }
 
-/// Parses the name of a metric. Errors: `Malformed`.
-pub(super) fn parse_metric(path: &str, value: &Value) -> Result<DistanceMetric> {
-    let Value::String(name) = value else {
-        return Err(wrong_type(path, value, "a string"));
-    };
-    DistanceMetric::parse(name)
-        .ok_or_else(|| unknown_variant(path, name, &DistanceMetric::ALL.map(DistanceMetric::name)))
-}
-
-fn parse_id_kind(path: &str, config: &Value) -> Result<IdKind> {
+fn parse_id_kind(path: &str, declaration: &Declaration<'_>, json: &Value) -> Result<IdKind> {
     let kinds = [IdKind::Uint, IdKind::Uuid, IdKind::String];
-    let name = match config {
-        Value::String(name) => name,
-        Value::Object(options) => {
-            type_name(path, options)?;
-            check_options(path, options, false)?;
-            for option in ["regex", "glob"] {
-                if optional_bool(path, options, option)? == Some(true) {
+    let name = match declaration {
+        Declaration::Type(name) => *name,
+        Declaration::Options(options) => {
+            let name = required(options.r#type.parse()?, path, "type")?;
+            check_options(path, json, false)?;
+            for (option, field) in [("regex", &options.regex), ("glob", &options.glob)] {
+                if field.get()? == Some(true) {
                     return Err(invalid(path, format!("`{option}` does not apply to `id`")));
                 }
             }
-            type_name(path, options)?
+            name
         }
-        _ => return Err(wrong_type(path, config, "a type name or a map")),
     };
     let known = kinds.into_iter().find(|kind| kind.name() == name);
     known.ok_or_else(|| {
@@ -117,9 +162,13 @@ fn parse_id_kind(path: &str, config: &Value) -> Result<IdKind> {
     })
 }
 
-fn parse_attribute(path: &str, config: &Value) -> Result<AttributeSpec> {
-    match config {
-        Value::String(name) => Ok(AttributeSpec {
+fn parse_attribute(
+    path: &str,
+    declaration: &Declaration<'_>,
+    json: &Value,
+) -> Result<AttributeSpec> {
+    match declaration {
+        Declaration::Type(name) => Ok(AttributeSpec {
             // A bare type name resets the text search options.
             regex: Some(false),
             glob: Some(false),
@@ -127,43 +176,47 @@ fn parse_attribute(path: &str, config: &Value) -> Result<AttributeSpec> {
             full_text: Some(None),
             ..AttributeSpec::plain(parse_type(path, name)?)
         }),
-        Value::Object(options) => parse_options(path, options),
-        _ => Err(wrong_type(path, config, "a type name or a map")),
+        Declaration::Options(options) => parse_options(path, options, json),
     }
 }
 
-fn parse_options(path: &str, options: &Map<String, Value>) -> Result<AttributeSpec> {
-    let kind = parse_type(path, type_name(path, options)?)?;
-    check_options(path, options, kind.is_vector())?;
-    let filterable = optional_bool(path, options, "filterable")?;
+fn parse_options(
+    path: &str,
+    options: &AttributeOptions<'_>,
+    json: &Value,
+) -> Result<AttributeSpec> {
+    let kind = parse_type(path, required(options.r#type.parse()?, path, "type")?)?;
+    check_options(path, json, kind.is_vector())?;
+    let filterable = options.filterable.get()?;
     if filterable == Some(true) && !kind.may_filter() {
         return Err(invalid(
             path,
             format!("`filterable` does not apply to {kind}"),
         ));
     }
-    let regex = optional_bool(path, options, "regex")?;
-    let glob = optional_bool(path, options, "glob")?;
-    let metric = parse_ann(path, kind, options.get("ann"))?;
     Ok(AttributeSpec {
         filterable,
-        regex,
-        glob,
-        fuzzy: optional_bool(path, options, "fuzzy")?,
-        full_text: parse_full_text(path, options.get("full_text_search"))?,
-        metric,
-        sparse_knn: parse_sparse(path, kind, options.get("sparse_knn"))?,
+        regex: options.regex.get()?,
+        glob: options.glob.get()?,
+        metric: parse_ann(path, kind, options)?,
+        fuzzy: options.fuzzy.get()?,
+        full_text: match options.full_text_search.get()? {
+            None => None,
+            Some(BoolOr::Bool(enabled)) => Some(enabled.then(Default::default)),
+            Some(BoolOr::Value(options)) => Some(Some(options.to_change()?)),
+        },
+        sparse_knn: parse_sparse(path, kind, options)?,
         ..AttributeSpec::plain(kind)
     })
 }
 
-/// Whether `config` is `{"drop": true}`. Errors: `Malformed` for a non-boolean, `InvalidRequest` if combined with other options.
-fn is_drop(path: &str, config: &Value) -> Result<bool> {
-    let Value::Object(options) = config else {
+/// Whether this is `{"drop": true}`. Errors: `Malformed` for a non-boolean, `InvalidRequest` if combined with other options.
+fn is_drop(path: &str, declaration: &Declaration<'_>, json: &Value) -> Result<bool> {
+    let (Declaration::Options(options), Value::Object(entries)) = (declaration, json) else {
         return Ok(false);
     };
-    let drops = optional_bool(path, options, "drop")? == Some(true);
-    match options.keys().find(|option| *option != "drop") {
+    let drops = options.drop.get()? == Some(true);
+    match entries.keys().find(|option| *option != "drop") {
         Some(other) if drops => Err(invalid(
             path,
             format!(
@@ -175,26 +228,17 @@ fn is_drop(path: &str, config: &Value) -> Result<bool> {
     }
 }
 
-fn type_name<'a>(path: &str, options: &'a Map<String, Value>) -> Result<&'a str> {
-    match options.get("type") {
-        Some(Value::String(name)) => Ok(name),
-        Some(other) => Err(wrong_type(&format!("{path}.type"), other, "a string")),
-        None => Err(malformed(path, "missing field `type`")),
-    }
-}
-
 /// Rejects unknown and unsupported options.
-fn check_options(path: &str, options: &Map<String, Value>, is_vector: bool) -> Result<()> {
-    for (name, value) in options {
-        let off = matches!(value, Value::Null | Value::Bool(false));
-        let asked = match name.as_str() {
-            "type" | "filterable" | "drop" | "regex" | "glob" | "fuzzy" | "sparse_knn"
-            | "full_text_search" => false,
-            "ann" => off && is_vector && !value.is_null(),
-            "embed" => !off,
-            _ => return Err(unknown_field(name, &names(&OPTIONS))),
+fn check_options(path: &str, json: &Value, is_vector: bool) -> Result<()> {
+    let known = AttributeOptions::names();
+    for (name, value) in json.as_object().into_iter().flatten() {
+        let is_unsupported = match name.as_str() {
+            "ann" => is_vector && matches!(value, Value::Bool(false)),
+            "embed" => !matches!(value, Value::Null | Value::Bool(false)),
+            name if known.contains(&name) => false,
+            _ => return Err(unknown_field(name, &known)),
         };
-        if asked {
+        if is_unsupported {
             return Err(unsupported(format!("`{path}`: `{name}: {}`", brief(value))));
         }
     }
@@ -210,76 +254,38 @@ fn brief(value: &Value) -> &'static str {
     }
 }
 
-fn optional_bool(path: &str, options: &Map<String, Value>, name: &str) -> Result<Option<bool>> {
-    match options.get(name) {
-        None | Some(Value::Null) => Ok(None),
-        Some(Value::Bool(value)) => Ok(Some(*value)),
-        Some(other) => Err(wrong_type(&format!("{path}.{name}"), other, "a boolean")),
-    }
-}
-
 fn parse_ann(
     path: &str,
     kind: AttributeType,
-    ann: Option<&Value>,
+    options: &AttributeOptions<'_>,
 ) -> Result<Option<DistanceMetric>> {
-    let at = format!("{path}.ann");
-    let options = match ann {
-        None | Some(Value::Null | Value::Bool(false)) => return Ok(None),
-        Some(Value::Bool(true) | Value::Object(_)) if !kind.is_vector() => {
-            let message = format!("expected a vector type such as [128]f32, found `{kind}`");
-            return Err(invalid(&at, message));
-        }
-        Some(Value::Bool(true)) => return Ok(None),
-        Some(Value::Object(options)) => options,
-        Some(other) => return Err(wrong_type(&at, other, "a boolean or a map")),
-    };
-    let mut metric = None;
-    for (name, value) in options {
-        match name.as_str() {
-            "distance_metric" if value.is_null() => {}
-            "distance_metric" => {
-                metric = Some(parse_metric(&format!("{at}.distance_metric"), value)?);
-            }
-            "late_interaction" if matches!(value, Value::Null | Value::Bool(false)) => {}
-            "late_interaction" => return Err(unsupported(format!("`{at}.late_interaction`"))),
-            _ => {
-                return Err(unknown_field(
-                    name,
-                    &["distance_metric", "late_interaction"],
-                ));
-            }
-        }
+    if let Some(Value::Bool(true) | Value::Object(_)) = options.ann.raw()
+        && !kind.is_vector()
+    {
+        let message = format!("expected a vector type such as [128]f32, found `{kind}`");
+        return Err(invalid(&child_path(path, "ann"), message));
     }
-    Ok(metric)
+    Ok(match options.ann.get()? {
+        Some(BoolOr::Value(ann)) => ann.distance_metric.map(|metric| metric.0),
+        None | Some(BoolOr::Bool(_)) => None,
+    })
 }
 
 /// Whether `sparse_knn` is set. Errors: `InvalidRequest` for a non-sparse type, `Malformed` for a wrong shape or a metric other
 /// than dot product.
-fn parse_sparse(path: &str, kind: AttributeType, sparse: Option<&Value>) -> Result<bool> {
-    let at = format!("{path}.sparse_knn");
-    let options = match sparse {
-        None | Some(Value::Null) => return Ok(false),
-        Some(Value::Object(options)) => options,
-        Some(other) => return Err(wrong_type(&at, other, "a map")),
-    };
-    if kind != AttributeType::Sparse {
+fn parse_sparse(path: &str, kind: AttributeType, options: &AttributeOptions<'_>) -> Result<bool> {
+    if options.sparse_knn.raw().is_some_and(Value::is_object) && kind != AttributeType::Sparse {
         let message = format!("expected type {{}}f16, found `{kind}`");
-        return Err(invalid(&at, message));
+        return Err(invalid(&child_path(path, "sparse_knn"), message));
     }
-    if let Some(other) = options.keys().find(|name| *name != "distance_metric") {
-        return Err(unknown_field(other, &["distance_metric"]));
-    }
-    let at = format!("{at}.distance_metric");
-    match options.get("distance_metric") {
-        Some(Value::String(metric)) if metric == DistanceMetric::DotProduct.name() => Ok(true),
-        Some(Value::String(metric)) => Err(unknown_variant(
-            &at,
-            metric,
-            &[DistanceMetric::DotProduct.name()],
-        )),
-        Some(other) => Err(wrong_type(&at, other, "a string")),
-        None => Err(malformed(&at, "missing field `distance_metric`")),
+    let Some(sparse) = options.sparse_knn.get()? else {
+        return Ok(false);
+    };
+    let at = format!("{path}.sparse_knn.distance_metric");
+    let expected = DistanceMetric::DotProduct.name();
+    match required(sparse.distance_metric.parse()?, &at, "distance_metric")? {
+        metric if metric == expected => Ok(true),
+        metric => Err(unknown_variant(&at, metric, &[expected])),
     }
 }
 

@@ -2,8 +2,8 @@
 
 use serde_json::{Map, Value};
 
+use super::fields::{FromJson, given};
 use super::json::{clip, invalid, malformed, unknown_field, wrong_type};
-use super::query::{given, parse_flag};
 use crate::error::Result;
 use crate::filter;
 use crate::query::request::{Curve, ScoreExpr};
@@ -189,9 +189,9 @@ impl Parser<'_> {
         Ok(ScoreExpr::Text {
             attribute: attribute.to_owned(),
             query: filter::raw(query),
-            last_as_prefix: match options {
+            last_as_prefix: match options.and_then(|options| given(options, name)) {
                 None => false,
-                Some(options) => parse_flag(options, name)?,
+                Some(flag) => bool::from_json(name, flag)?,
             },
         })
     }

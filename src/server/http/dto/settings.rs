@@ -1,69 +1,73 @@
 //! Namespace metadata updates: `read_only` and `pinning`.
 
+use std::num::NonZeroU32;
+
 use serde_json::Value;
 
-use super::fields::{Field, Shape, field, names};
-use super::json::{invalid, parse_object, unknown_field, wrong_type};
+use super::fields::{Explicit, FromJson, Lazy, Object, object};
+use super::json::{invalid, parse_object, wrong_type};
 use crate::error::Result;
 use crate::runtime::Meter;
 use crate::types::settings::{Pinning, SettingsChange};
 
-/// The fields of a metadata update.
-pub(in crate::http) const FIELDS: [Field; 2] = [
-    field("read_only", Shape::Flag, "Whether writes are refused."),
-    field(
-        "pinning",
-        Shape::Either(&[Shape::Flag, Shape::Map(&Shape::Count)]),
-        "Kept and shown; `{\"replicas\": n}`, or null for none.",
-    ),
-];
-const PINNING_FIELDS: [&str; 1] = ["replicas"];
+object! {
+    /// A change to a namespace's settings. Omitted fields stay as they are.
+    pub(in crate::http) struct MetadataUpdate {
+        /// Whether to reject writes.
+        read_only: Explicit<bool>,
+        /// Pins the namespace; null or false unpins it. The setting is only stored and reported.
+        pinning: Explicit<PinningUpdate>,
+    }
+}
+
+object! {
+    #[schemars(inline)]
+    struct PinningFields<'a> {
+        /// Number of replicas. Defaults to 1.
+        replicas: Lazy<'a, NonZeroU32>,
+    }
+}
 
 /// Default replica count for pinning.
 const REPLICAS: u32 = 1;
 
 /// Parses a metadata update. Errors: `Malformed` for wrong shapes; `InvalidRequest` for unknown fields or zero replicas.
 pub(in crate::http) fn parse_settings(body: &[u8], meter: &Meter) -> Result<SettingsChange> {
-    let mut change = SettingsChange::default();
-    for (name, value) in parse_object(body, meter)? {
-        match (name.as_str(), value) {
-            ("read_only", Value::Bool(read_only)) => change.read_only = Some(read_only),
-            ("read_only", other) => return Err(wrong_type("read_only", &other, "a boolean")),
-            ("pinning", value) => change.pinning = Some(parse_pinning(&value)?),
-            _ => return Err(unknown_field(&name, &names(&FIELDS))),
-        }
+    let update = MetadataUpdate::read("", &parse_object(body, meter)?)?;
+    Ok(SettingsChange {
+        read_only: update.read_only.0,
+        pinning: update.pinning.0.map(|pinning| pinning.0),
+        ..SettingsChange::default()
+    })
+}
+
+/// The new pinning, if any.
+#[cfg_attr(
+    test,
+    derive(schemars::JsonSchema),
+    schemars(inline, with = "Option<super::common::BoolOr<PinningFields<'static>>>")
+)]
+struct PinningUpdate(Option<Pinning>);
+
+impl FromJson<'_> for PinningUpdate {
+    fn from_json(path: &str, value: &Value) -> Result<Self> {
+        let replicas = match value {
+            Value::Null | Value::Bool(false) => return Ok(Self(None)),
+            Value::Bool(true) => None,
+            Value::Object(entries) => PinningFields::read(path, entries)?.replicas.parse()?,
+            other => return Err(wrong_type(path, other, "a boolean, null or a map")),
+        };
+        let replicas = replicas.map_or(REPLICAS, NonZeroU32::get);
+        Ok(Self(Some(Pinning { replicas })))
     }
-    Ok(change)
 }
 
-fn parse_pinning(value: &Value) -> Result<Option<Pinning>> {
-    let replicas = match value {
-        Value::Null | Value::Bool(false) => return Ok(None),
-        Value::Bool(true) => REPLICAS,
-        Value::Object(fields) => {
-            if let Some(name) = fields.keys().find(|name| *name != "replicas") {
-                return Err(unknown_field(name, &PINNING_FIELDS));
-            }
-            match fields.get("replicas") {
-                None => REPLICAS,
-                Some(value) => parse_replicas(value)?,
-            }
-        }
-        other => return Err(wrong_type("pinning", other, "a boolean, null or a map")),
-    };
-    Ok(Some(Pinning { replicas }))
-}
-
-fn parse_replicas(value: &Value) -> Result<u32> {
-    let path = "pinning.replicas";
-    let Some(number) = value.as_u64() else {
-        return Err(wrong_type(path, value, "a positive integer"));
-    };
-    match u32::try_from(number) {
-        Ok(replicas) if replicas > 0 => Ok(replicas),
-        _ => Err(invalid(
-            path,
-            format!("expected 1 to {}, found {number}", u32::MAX),
-        )),
+impl FromJson<'_> for NonZeroU32 {
+    fn from_json(path: &str, value: &Value) -> Result<Self> {
+        let Some(number) = value.as_u64() else {
+            return Err(wrong_type(path, value, "a positive integer"));
+        };
+        let positive = u32::try_from(number).ok().and_then(Self::new);
+        positive.ok_or_else(|| invalid(path, format!("expected 1 to {}, found {number}", u32::MAX)))
     }
 }

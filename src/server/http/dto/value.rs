@@ -9,14 +9,11 @@ use serde::de::{DeserializeSeed, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue as RawJson;
 
-use super::json::{HEAP_BYTES, Scope, room};
+use super::json::{HEAP_BYTES, Name, Scope, room};
 use super::numbers;
 use crate::error::{Error, Result};
 use crate::types::document::RawValue;
 use crate::types::{RowMap, limits, schema};
-
-/// A name shared among rows.
-pub(super) type Name = Arc<str>;
 
 /// Overhead of an `Arc<str>`: two reference counts and the allocation.
 const SHARED_TEXT_BYTES: usize = 2 * size_of::<usize>() + HEAP_BYTES;

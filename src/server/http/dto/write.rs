@@ -6,105 +6,66 @@ use serde::Deserializer;
 use serde::de::{DeserializeSeed, MapAccess, Visitor};
 use serde_json::Value;
 
-use super::by_filter::parse_patch_by_filter;
-use super::condition::parse_condition;
-use super::fields::{FILTER, Field, Shape, field, is_known, names};
-use super::json::{
-    self, KeySet, Scope, Step, unknown_field, unknown_field_for, unsupported, wrong_type,
-};
+use super::by_filter::FilterPatch;
+use super::common::{FilterExpr, Keyword};
+use super::condition::ConditionExpr;
+use super::fields::{Object, object};
+use super::json::{self, KeySet, Name, Scope, Step, unknown_field, unknown_field_for, unsupported};
 use super::other_names;
 use super::rows::{Cells, Columns, Rows};
-use super::schema::{parse_metric, parse_schema};
-use super::value::{Name, Names};
+use super::schema::SchemaUpdate;
+use super::value::Names;
 use crate::error::{Error, Result};
-use crate::filter;
 use crate::runtime::Meter;
-use crate::types::document::{DeleteByFilter, Document, WriteBatch};
+use crate::types::DistanceMetric;
+use crate::types::document::{DeleteByFilter, Document, PatchByFilter, RawValue, WriteBatch};
 
-/// The fields of a write.
-pub(in crate::http) const FIELDS: [Field; 17] = [
-    field(
-        "upsert_rows",
-        Shape::List(&Shape::Named("Document")),
-        "Documents, each replaced whole.",
-    ),
-    field(
-        "upsert_columns",
-        Shape::Named("Columns"),
-        "The same by columns.",
-    ),
-    field(
-        "patch_rows",
-        Shape::List(&Shape::Named("Document")),
-        "Changes to documents that are there.",
-    ),
-    field(
-        "patch_columns",
-        Shape::Named("Columns"),
-        "The same by columns.",
-    ),
-    field(
-        "deletes",
-        Shape::List(&Shape::Named("Id")),
-        "Ids to delete.",
-    ),
-    field(
-        "delete_by_filter",
-        FILTER,
-        "Deletes what it matches, before everything else.",
-    ),
-    field(
-        "delete_by_filter_allow_partial",
-        Shape::Flag,
-        "Whether to delete as many as may be where more match.",
-    ),
-    field(
-        "patch_by_filter",
-        Shape::Named("PatchByFilter"),
-        "Patches what it matches, after `delete_by_filter`.",
-    ),
-    field(
-        "patch_by_filter_allow_partial",
-        Shape::Flag,
-        "Whether to patch as many as may be where more match.",
-    ),
-    field(
-        "schema",
-        Shape::Named("Schema"),
-        "Types and options of attributes.",
-    ),
-    field(
-        "distance_metric",
-        Shape::Named("DistanceMetric"),
-        "Needed with the first vectors, then fixed.",
-    ),
-    field(
-        "upsert_condition",
-        FILTER,
-        "Upserts apply where it holds, or where there is no document.",
-    ),
-    field(
-        "patch_condition",
-        FILTER,
-        "Patches by id apply where it holds.",
-    ),
-    field(
-        "delete_condition",
-        FILTER,
-        "Deletes by id apply where it holds.",
-    ),
-    field(
-        "create_namespace",
-        Shape::Flag,
-        "true: makes it even without documents; false: never makes it.",
-    ),
-    field(
-        "return_affected_ids",
-        Shape::Flag,
-        "Adds the ids that were upserted, patched and deleted.",
-    ),
-    field("disable_backpressure", Shape::Flag, "No effect."),
-];
+object! {
+    /// An atomic write: all of its operations apply, or none.
+    pub(in crate::http) struct Write {
+        /// Deletes matching documents, before all other operations.
+        delete_by_filter: Option<FilterExpr>,
+        /// Whether to delete up to the limit, instead of failing, if too many documents match.
+        delete_by_filter_allow_partial: Option<bool>,
+        /// Patches matching documents, after `delete_by_filter`.
+        patch_by_filter: Option<FilterPatch>,
+        /// Whether to patch up to the limit, instead of failing, if too many documents match.
+        patch_by_filter_allow_partial: Option<bool>,
+        /// Types and options of attributes.
+        schema: Option<SchemaUpdate>,
+        /// The distance metric: required with the first vectors, and fixed afterwards.
+        distance_metric: Option<Keyword<DistanceMetric>>,
+        /// Restricts upserts to documents that match or do not exist.
+        upsert_condition: Option<ConditionExpr>,
+        /// Restricts patches by id to documents that match.
+        patch_condition: Option<ConditionExpr>,
+        /// Restricts deletes by id to documents that match.
+        delete_condition: Option<ConditionExpr>,
+        /// Creates the namespace even without documents if true, and never if false.
+        create_namespace: Option<bool>,
+        /// Whether to return the upserted, patched and deleted ids.
+        return_affected_ids: Option<bool>,
+        /// Has no effect: backpressure always applies.
+        disable_backpressure: Option<bool>,
+        @streamed {
+            /// Documents to insert or replace.
+            #[schemars(with = "Option<Vec<super::rows::Row<'static>>>")]
+            upsert_rows: Option<Vec<Document>>,
+            /// Documents to insert or replace, as columns.
+            #[schemars(with = "Option<Columns<'static>>")]
+            upsert_columns: Option<Vec<Document>>,
+            /// Partial updates of existing documents.
+            #[schemars(with = "Option<Vec<super::rows::Row<'static>>>")]
+            patch_rows: Option<Vec<Document>>,
+            /// Partial updates of existing documents, as columns.
+            #[schemars(with = "Option<Columns<'static>>")]
+            patch_columns: Option<Vec<Document>>,
+            /// Ids of documents to delete.
+            #[schemars(with = "Option<Vec<super::views::IdView<'static>>>")]
+            deletes: Option<Vec<RawValue>>,
+        }
+    }
+}
 
 /// API fields that this version rejects as unsupported.
 const UNSUPPORTED: [&str; 5] = [
@@ -135,36 +96,38 @@ pub(in crate::http) fn parse_write(body: &[u8], meter: &Meter) -> Result<WriteBa
         patches: rows(&patched),
     };
     let fields = json::parse(body, &scope, reader)?;
-    check(fields, body.len())
+    into_batch(fields, body.len())
 }
 
-#[derive(Debug, Default)]
-struct Fields {
-    upsert_rows: Option<Vec<Document>>,
-    upsert_columns: Option<Vec<Document>>,
-    patch_rows: Option<Vec<Document>>,
-    patch_columns: Option<Vec<Document>>,
-    batch: WriteBatch,
-    delete_allow_partial: bool,
-    patch_allow_partial: bool,
-}
-
-/// Validates constraints across fields.
-fn check(fields: Fields, body_bytes: usize) -> Result<WriteBatch> {
-    let mut batch = fields.batch;
+/// Builds the batch and validates constraints across fields.
+fn into_batch(fields: Write, body_bytes: usize) -> Result<WriteBatch> {
     let upserts = one_form("upsert", fields.upsert_rows, fields.upsert_columns)?;
     let patches = one_form("patch", fields.patch_rows, fields.patch_columns)?;
-    batch.has_upserts = upserts.is_some();
-    batch.upserts = upserts.unwrap_or_default();
-    batch.has_patches = patches.is_some();
-    batch.patches = patches.unwrap_or_default();
-    batch.bytes = body_bytes;
-    if let Some(delete) = &mut batch.delete_by_filter {
-        delete.allow_partial = fields.delete_allow_partial;
-    }
-    if let Some(patch) = &mut batch.patch_by_filter {
-        patch.allow_partial = fields.patch_allow_partial;
-    }
+    let batch = WriteBatch {
+        has_upserts: upserts.is_some(),
+        upserts: upserts.unwrap_or_default(),
+        has_patches: patches.is_some(),
+        patches: patches.unwrap_or_default(),
+        has_deletes: fields.deletes.is_some(),
+        deletes: fields.deletes.unwrap_or_default(),
+        delete_by_filter: fields.delete_by_filter.map(|filter| DeleteByFilter {
+            filter: filter.0,
+            allow_partial: fields.delete_by_filter_allow_partial.unwrap_or(false),
+        }),
+        patch_by_filter: fields.patch_by_filter.map(|patch| PatchByFilter {
+            allow_partial: fields.patch_by_filter_allow_partial.unwrap_or(false),
+            ..patch.0
+        }),
+        schema: fields.schema.map(|schema| schema.0),
+        distance_metric: fields.distance_metric.map(|metric| metric.0),
+        upsert_condition: fields.upsert_condition.map(|condition| condition.0),
+        patch_condition: fields.patch_condition.map(|condition| condition.0),
+        delete_condition: fields.delete_condition.map(|condition| condition.0),
+        create_namespace: fields.create_namespace,
+        return_affected_ids: fields.return_affected_ids.unwrap_or(false),
+        bytes: body_bytes,
+        ..WriteBatch::default()
+    };
     for (condition, present, name, needed) in [
         (
             &batch.upsert_condition,
@@ -219,23 +182,23 @@ struct Body<'a> {
 }
 
 impl<'de> DeserializeSeed<'de> for Body<'_> {
-    type Value = Fields;
+    type Value = Write;
 
-    fn deserialize<D: Deserializer<'de>>(self, reader: D) -> ParseResult<Fields, D::Error> {
+    fn deserialize<D: Deserializer<'de>>(self, reader: D) -> ParseResult<Write, D::Error> {
         reader.deserialize_any(self)
     }
 }
 
 impl<'de> Visitor<'de> for Body<'_> {
-    type Value = Fields;
+    type Value = Write;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("a map such as {\"upsert_rows\": [{\"id\": 1}]}")
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> ParseResult<Fields, A::Error> {
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> ParseResult<Write, A::Error> {
         let scope = self.upserts.scope;
-        let mut fields = Fields::default();
+        let mut fields = Write::default();
         let mut seen = KeySet::default();
         while let Some(name) = map.next_key::<String>()? {
             seen.note(scope, &name)?;
@@ -249,13 +212,15 @@ impl<'de> Visitor<'de> for Body<'_> {
                 "deletes" => {
                     let step = Step::Field(Name::from("deletes"));
                     let cells = Cells { scope, ids: true };
-                    let deletes = scope.within(step, || map.next_value_seed(cells))?;
-                    fields.batch.has_deletes = deletes.is_some();
-                    fields.batch.deletes = deletes.unwrap_or_default();
+                    fields.deletes = scope.within(step, || map.next_value_seed(cells))?;
                 }
-                known if is_known(&FIELDS, known) || UNSUPPORTED.contains(&known) => {
+                known if Write::names().contains(&known) => {
                     let value = json::next_tree(scope, &mut map)?;
-                    scope.lift(set_small(&mut fields, known, &value))?;
+                    scope.lift(fields.set("", known, &value))?;
+                }
+                known if UNSUPPORTED.contains(&known) => {
+                    let value = json::next_tree(scope, &mut map)?;
+                    scope.lift(reject_unsupported(known, &value))?;
                 }
                 _ => return Err(scope.refuse(unknown_write_field(&name))),
             }
@@ -287,44 +252,16 @@ fn unknown_write_field(name: &str) -> Error {
     if let Some(form) = other_names::in_write(name) {
         return unknown_field_for(name, form);
     }
-    let known: Vec<&str> = names(&FIELDS).into_iter().chain(UNSUPPORTED).collect();
+    let known: Vec<&str> = Write::names().into_iter().chain(UNSUPPORTED).collect();
     unknown_field(name, &known)
 }
 
-/// Sets one of the fields that are not documents. Null is the same as absent.
-fn set_small(fields: &mut Fields, name: &str, value: &Value) -> Result<()> {
-    if value.is_null() {
-        return Ok(());
-    }
-    let batch = &mut fields.batch;
+/// Rejects an unsupported field unless it asks for the default.
+fn reject_unsupported(name: &str, value: &Value) -> Result<()> {
     match name {
-        "schema" => batch.schema = Some(parse_schema("schema", value)?),
-        "distance_metric" => batch.distance_metric = Some(parse_metric("distance_metric", value)?),
-        "upsert_condition" => batch.upsert_condition = Some(parse_condition(name, value)?),
-        "patch_condition" => batch.patch_condition = Some(parse_condition(name, value)?),
-        "delete_condition" => batch.delete_condition = Some(parse_condition(name, value)?),
-        "delete_by_filter" => {
-            batch.delete_by_filter = Some(DeleteByFilter {
-                filter: filter::parse_at(name, value)?,
-                allow_partial: false,
-            });
-        }
-        "patch_by_filter" => batch.patch_by_filter = Some(parse_patch_by_filter(name, value)?),
-        "delete_by_filter_allow_partial" => fields.delete_allow_partial = boolean(name, value)?,
-        "patch_by_filter_allow_partial" => fields.patch_allow_partial = boolean(name, value)?,
-        "create_namespace" => batch.create_namespace = Some(boolean(name, value)?),
-        "return_affected_ids" => batch.return_affected_ids = boolean(name, value)?,
-        // Accepted and ignored: backpressure from the size of the tail always applies.
-        "disable_backpressure" => drop(boolean(name, value)?),
-        "encryption" if *value == serde_json::json!({"mode": "default"}) => {}
-        "copy_from_namespace" | "branch_from_namespace" => return Err(Error::not_supported(name)),
-        _ => return Err(unsupported(format!("`{name}`"))),
+        _ if value.is_null() => Ok(()),
+        "encryption" if *value == serde_json::json!({"mode": "default"}) => Ok(()),
+        "copy_from_namespace" | "branch_from_namespace" => Err(Error::not_supported(name)),
+        _ => Err(unsupported(format!("`{name}`"))),
     }
-    Ok(())
-}
-
-fn boolean(name: &str, value: &Value) -> Result<bool> {
-    value
-        .as_bool()
-        .ok_or_else(|| wrong_type(name, value, "a boolean"))
 }

@@ -2,50 +2,64 @@
 
 use serde::Serialize;
 
-use super::reply::IdView;
+use super::reply::QueryBilling;
+use super::views::IdView;
 use crate::error::Result;
 use crate::types::document::WriteOutcome;
 
+/// The response to a write, sent once it is durable.
 #[derive(Serialize)]
-struct WriteReply<'a> {
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(in crate::http) struct WriteReply<'a> {
+    /// Always `OK`.
     status: &'static str,
+    /// A human-readable summary.
     message: String,
+    /// Total number of rows upserted, patched and deleted.
     rows_affected: u64,
+    /// Number of rows upserted, if the write has upserts.
     #[serde(skip_serializing_if = "Option::is_none")]
     rows_upserted: Option<u64>,
+    /// Number of rows patched, if the write has patches.
     #[serde(skip_serializing_if = "Option::is_none")]
     rows_patched: Option<u64>,
+    /// Number of rows deleted, if the write has deletes.
     #[serde(skip_serializing_if = "Option::is_none")]
     rows_deleted: Option<u64>,
-    /// Omitted when false.
+    /// Present and true if a partial write by filter left matching rows.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     rows_remaining: bool,
+    /// The upserted ids, with `return_affected_ids`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     upserted_ids: Vec<IdView<'a>>,
+    /// The patched ids, with `return_affected_ids`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     patched_ids: Vec<IdView<'a>>,
+    /// The deleted ids, with `return_affected_ids`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     deleted_ids: Vec<IdView<'a>>,
+    /// The sequence number of the commit.
     seq: u64,
     billing: WriteBilling,
     performance: WritePerformance,
 }
 
+/// The usage of a write, as turbopuffer counts it.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct WriteBilling {
+    /// Logical bytes written.
     billable_logical_bytes_written: u64,
+    /// Present if the write read existing documents.
     #[serde(skip_serializing_if = "Option::is_none")]
-    query: Option<NoQuery>,
+    query: Option<QueryBilling>,
 }
 
-#[derive(Serialize, Default)]
-struct NoQuery {
-    billable_logical_bytes_queried: u64,
-    billable_logical_bytes_returned: u64,
-}
-
+/// Timings of a write.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct WritePerformance {
+    /// Milliseconds since the request arrived.
     server_total_ms: u64,
 }
 
@@ -76,7 +90,7 @@ pub(in crate::http) fn encode_write(
         seq: outcome.seq.0,
         billing: WriteBilling {
             billable_logical_bytes_written: outcome.bytes_written,
-            query: conditional.then(NoQuery::default),
+            query: conditional.then(QueryBilling::default),
         },
         performance: WritePerformance {
             server_total_ms: elapsed_ms.max(1),

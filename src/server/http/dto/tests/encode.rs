@@ -1,12 +1,14 @@
 use std::sync::Arc;
 
+use serde_json::json;
 use uuid::Uuid;
 
 use crate::error::ErrorKind;
+use crate::http::dto::common::VectorEncoding;
 use crate::http::dto::namespace::{
     MetadataVersion, list_view, metadata_view, parse_list, schema_view,
 };
-use crate::http::dto::query::{AnswerForm, VectorEncoding};
+use crate::http::dto::query::AnswerForm;
 use crate::http::dto::reply::encode_query;
 use crate::http::dto::written::encode_write;
 use crate::namespace::describe::{Description, NamespacePage};
@@ -212,7 +214,7 @@ fn description() -> Description {
 #[test]
 fn schema_views_differ_in_nulls_and_metric() {
     let description = description();
-    let own = serde_json::json!({
+    let own = json!({
         "id": {"type": "uint", "filterable": null, "full_text_search": null},
         "b": {"type": "bytes", "filterable": false, "full_text_search": null},
         "h": {"type": "[2]f16", "ann": true, "filterable": false, "full_text_search": null},
@@ -224,16 +226,14 @@ fn schema_views_differ_in_nulls_and_metric() {
         "vector": {"type": "[2]f32", "ann": true, "filterable": null, "full_text_search": null},
         "w": {"type": "[3]f32", "ann": true, "filterable": false, "full_text_search": null},
     });
-    assert_eq!(schema_view(&description.schema), own);
-    let view = metadata_view(&description, MetadataVersion::V2);
-    assert_eq!(view["schema"]["id"], serde_json::json!({"type": "uint"}));
-    let vector =
-        serde_json::json!({"type": "[2]f32", "ann": {"distance_metric": "cosine_distance"}});
+    assert_eq!(json!(schema_view(&description.schema)), own);
+    let view = json!(metadata_view(&description, MetadataVersion::V2));
+    assert_eq!(view["schema"]["id"], json!({"type": "uint"}));
+    let vector = json!({"type": "[2]f32", "ann": {"distance_metric": "cosine_distance"}});
     assert_eq!(view["schema"]["vector"], vector);
-    let searched =
-        serde_json::json!({"type": "string", "filterable": false, "regex": true, "glob": true});
+    let searched = json!({"type": "string", "filterable": false, "regex": true, "glob": true});
     assert_eq!(view["schema"]["u"], searched);
-    let rest = serde_json::json!({
+    let rest = json!({
         "b": {"type": "bytes", "filterable": false},
         "h": {"type": "[2]f16", "ann": {"distance_metric": "cosine_distance"}},
         "l": {"type": "[]unknown", "filterable": true},
@@ -244,9 +244,9 @@ fn schema_views_differ_in_nulls_and_metric() {
         assert_eq!(&view["schema"][name], expected, "{name}");
     }
     assert_eq!(view["index"]["status"], "updating");
-    assert_eq!(view["encryption"], serde_json::json!({"mode": "default"}));
-    let v1 = metadata_view(&description, MetadataVersion::V1);
-    assert_eq!(v1["encryption"], serde_json::json!({"sse": true}));
+    assert_eq!(view["encryption"], json!({"mode": "default"}));
+    let v1 = json!(metadata_view(&description, MetadataVersion::V1));
+    assert_eq!(v1["encryption"], json!({"sse": true}));
 }
 
 #[test]
@@ -256,7 +256,7 @@ fn listing_cursor_round_trips_and_wrong_ones_are_refused() {
         names: vec![name.clone()],
         next_after: Some(name.clone()),
     };
-    let view = list_view(&page);
+    let view = json!(list_view(&page));
     let cursor = view["next_cursor"]
         .as_str()
         .expect("not the last page")
@@ -275,7 +275,7 @@ fn listing_cursor_round_trips_and_wrong_ones_are_refused() {
         assert_eq!(error.kind(), ErrorKind::InvalidRequest, "{name}={value}");
     }
     assert!(
-        list_view(&NamespacePage::default())
+        json!(list_view(&NamespacePage::default()))
             .get("next_cursor")
             .is_none()
     );

@@ -9,7 +9,7 @@ mod parse_pages;
 mod parse_query;
 mod parse_rank;
 
-use super::{query, schema, write};
+use super::{common, query, schema, write};
 use crate::error::Result;
 use crate::query::request::{Query, Subquery};
 use crate::runtime::{MemoryBudget, Meter};
@@ -25,7 +25,7 @@ fn parse_write(body: &[u8]) -> Result<WriteBatch> {
     write::parse_write(body, &meter())
 }
 
-fn parse_query(body: &[u8]) -> Result<(Query, query::VectorEncoding)> {
+fn parse_query(body: &[u8]) -> Result<(Query, common::VectorEncoding)> {
     let body = query::parse_query(body, &meter())?;
     match body.asked.asks.as_slice() {
         [Subquery::Rows(query)] => Ok((query.clone(), body.form.encoding)),

@@ -1,7 +1,8 @@
 use super::parse::check;
 use super::{meter, parse_query};
 use crate::error::ErrorKind;
-use crate::http::dto::query::{self, VectorEncoding};
+use crate::http::dto::common::VectorEncoding;
+use crate::http::dto::query;
 use crate::query::plan::Plan;
 use crate::query::request::{Consistency, Include, RankBy};
 use crate::types::document::RawValue;

@@ -5,16 +5,16 @@ use axum::body::Body;
 use axum::extract::{Query, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use serde_json::json;
 
 use super::AppState;
 use super::body::{Payload, charge_response};
 use super::dto::namespace::{MetadataVersion, list_view, metadata_view, parse_list, schema_view};
 use super::dto::query::parse_query;
 use super::dto::recall::{encode_recall, parse_recall};
-use super::dto::reply::encode_query;
+use super::dto::reply::{PlanReply, encode_query};
 use super::dto::schema::parse_schema_body;
 use super::dto::settings::parse_settings;
+use super::dto::status::{Status, WarmReply};
 use super::dto::write::parse_write;
 use super::dto::written::encode_write;
 use super::error::Problem;
@@ -78,10 +78,10 @@ pub(super) async fn explain(
     let (mut body, _reservation) = sent.parse(&state, parse_query).await?;
     body.asked.explain = true;
     let mut answers = state.engine.ask(&name, &body.asked).await?;
-    let Some(SubqueryResult::Plan(text)) = answers.found.pop() else {
+    let Some(SubqueryResult::Plan(plan_text)) = answers.found.pop() else {
         return Err(Error::internal("an explain query returned no plan").into());
     };
-    Ok(Json(json!({"plan_text": text})).into_response())
+    Ok(Json(PlanReply { plan_text }).into_response())
 }
 
 /// `POST /v1/namespaces/{ns}/_debug/recall`.
@@ -108,7 +108,7 @@ pub(super) async fn delete(
         true => state.engine.purge(&name).await?,
         false => state.engine.delete(&name).await?,
     }
-    Ok(Json(json!({"status": "OK"})).into_response())
+    Ok(Json(Status::OK).into_response())
 }
 
 /// `GET /v1/namespaces`.
@@ -184,14 +184,14 @@ pub(super) async fn update_metadata(
 pub(super) async fn warm(State(state): State<AppState>, Namespace(name): Namespace) -> Answer {
     let warmth = state.engine.warm(&name).await?;
     let (ready, total) = (warmth.bytes_ready, warmth.bytes_total);
-    let body = json!({
-        "status": "ACCEPTED",
-        "message": format!("{ready} of {total} bytes are in the cache"),
-        "done": warmth.done,
-        "bytes_ready": ready,
-        "bytes_total": total,
-        "remaining_ms": warmth.remaining_ms,
-    });
+    let body = WarmReply {
+        bytes_ready: ready,
+        bytes_total: total,
+        done: warmth.done,
+        message: format!("{ready} of {total} bytes are in the cache"),
+        remaining_ms: warmth.remaining_ms,
+        status: "ACCEPTED",
+    };
     Ok((StatusCode::ACCEPTED, Json(body)).into_response())
 }
 
@@ -201,7 +201,7 @@ pub(super) async fn purge_cache(
     Namespace(name): Namespace,
 ) -> Answer {
     state.engine.evict(&name).await?;
-    Ok(Json(json!({"status": "OK"})).into_response())
+    Ok(Json(Status::OK).into_response())
 }
 
 fn json_bytes(bytes: impl Into<Body>) -> Response {

@@ -1,0 +1,153 @@
+//! Options that apply to a whole query request, with one query or several.
+
+use serde_json::Value;
+
+use super::common::{Keyword, VectorEncoding};
+use super::fields::{Explicit, FromJson, Object, Optional, as_object, object, required};
+use super::json::{clip, invalid, unknown_field, unknown_variant, unsupported};
+use crate::error::Result;
+use crate::query::plan::Plan;
+use crate::query::request::Consistency;
+use crate::types::WalSeq;
+
+/// Default maximum staleness for `eventual`.
+const STALENESS_SECONDS: u64 = 60;
+
+object! {
+    pub(super) struct QueryOptions<'a> {
+        /// The required freshness. Defaults to strong consistency.
+        pub(super) consistency: Optional<'a, ReadConsistency>,
+        /// Reads a historical state instead of the current one.
+        pub(super) as_of: Optional<'a, AsOfSeq>,
+        /// The encoding of returned vectors. Defaults to `float`.
+        pub(super) vector_encoding: Optional<'a, Keyword<VectorEncoding>>,
+        /// Whether to skip unreadable segments instead of failing.
+        pub(super) allow_degraded: Optional<'a, bool>,
+        /// Forces a search plan, for comparisons. Defaults to the cheapest.
+        pub(super) plan: Optional<'a, Keyword<Plan>>,
+        /// The average recall that ANN search aims for. Defaults to 0.98.
+        pub(super) target_recall: Optional<'a, TargetRecall>,
+        /// Whether each row explains its rank in `$explain`.
+        pub(super) explain: Optional<'a, bool>,
+    }
+}
+
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
+#[cfg_attr(test, schemars(extend("minimum" = 0.5, "maximum" = 0.999)))]
+pub(super) struct TargetRecall(pub(super) f64);
+
+impl FromJson<'_> for TargetRecall {
+    fn from_json(path: &str, value: &Value) -> Result<Self> {
+        match f64::from_json(path, value)? {
+            recall @ 0.5..=0.999 => Ok(Self(recall)),
+            found => Err(invalid(
+                path,
+                format!("expected 0.5 to 0.999, found {found}"),
+            )),
+        }
+    }
+}
+
+object! {
+    #[schemars(inline, extend("required" = ["seq"]))]
+    struct AsOfFields {
+        /// The sequence number of a commit, as returned by a write.
+        seq: Explicit<u64>,
+    }
+}
+
+/// A historical state of the namespace.
+#[cfg_attr(
+    test,
+    derive(schemars::JsonSchema),
+    schemars(rename = "AsOf", with = "AsOfFields")
+)]
+pub(super) struct AsOfSeq(pub(super) WalSeq);
+
+impl FromJson<'_> for AsOfSeq {
+    fn from_json(path: &str, value: &Value) -> Result<Self> {
+        let mut fields = AsOfFields::default();
+        for (name, value) in as_object(path, value, "a map")? {
+            if !fields.set(path, name, value)? {
+                return Err(match name.as_str() {
+                    "timestamp" | "snapshot" => unsupported(format!("`{path}.{name}`")),
+                    _ => unknown_field(name, &AsOfFields::names()),
+                });
+            }
+        }
+        Ok(Self(WalSeq(required(fields.seq.0, path, "seq")?)))
+    }
+}
+
+object! {
+    #[schemars(inline)]
+    struct ConsistencyFields<'a> {
+        /// The consistency level. Defaults to `strong`.
+        level: Option<Level>,
+        /// Maximum age of the state that `eventual` reads. Defaults to 60.
+        max_staleness_seconds: Optional<'a, u64>,
+        /// The oldest sequence number that `session` may read; required at that level.
+        min_seq: Optional<'a, u64>,
+    }
+}
+
+#[cfg_attr(
+    test,
+    derive(schemars::JsonSchema),
+    schemars(inline, rename_all = "lowercase")
+)]
+enum Level {
+    Strong,
+    Eventual,
+    Session,
+}
+
+impl FromJson<'_> for Level {
+    fn from_json(path: &str, value: &Value) -> Result<Self> {
+        match <&str>::from_json(path, value)? {
+            "strong" => Ok(Self::Strong),
+            "eventual" => Ok(Self::Eventual),
+            "session" => Ok(Self::Session),
+            // The message mirrors turbopuffer's, so it omits the `session` extension.
+            other => Err(unknown_variant(path, other, &["strong", "eventual"])),
+        }
+    }
+}
+
+/// The freshness of a read.
+#[cfg_attr(
+    test,
+    derive(schemars::JsonSchema),
+    schemars(rename = "Consistency", with = "ConsistencyFields<'static>")
+)]
+pub(super) struct ReadConsistency(pub(super) Consistency);
+
+impl FromJson<'_> for ReadConsistency {
+    fn from_json(path: &str, value: &Value) -> Result<Self> {
+        let entries = as_object(path, value, "struct Consistency")?;
+        let (fields, _) = ConsistencyFields::read_known(path, entries)?;
+        let (consistency, level, own_field) = match fields.level {
+            None | Some(Level::Strong) => (Consistency::Strong, "strong", "level"),
+            Some(Level::Eventual) => {
+                let seconds = fields.max_staleness_seconds.get()?;
+                let eventual = Consistency::Eventual {
+                    max_staleness_seconds: seconds.unwrap_or(STALENESS_SECONDS),
+                };
+                (eventual, "eventual", "max_staleness_seconds")
+            }
+            Some(Level::Session) => {
+                // Null is a type error at this level only.
+                let min_seq = required(fields.min_seq.raw(), path, "min_seq")?;
+                let min_seq = WalSeq(u64::from_json("consistency.min_seq", min_seq)?);
+                (Consistency::Session { min_seq }, "session", "min_seq")
+            }
+        };
+        for (name, value) in entries {
+            if name != "level" && name != own_field && !value.is_null() {
+                let message = format!("unknown field `{}` of level `{level}`", clip(name));
+                return Err(invalid(path, message));
+            }
+        }
+        Ok(Self(consistency))
+    }
+}

@@ -1,0 +1,236 @@
+//! A single query: a whole request body, or an element of `queries`.
+
+use serde_json::{Map, Value};
+
+use super::aggregate::{Aggregations, GroupKeys};
+use super::common::{AttributeNames, BoolOr, FilterExpr, Keyword};
+use super::compute::Computations;
+use super::fields::{FromJson, Lazy, Object, Optional, UnknownFields, object};
+use super::json::{invalid, unknown_field, unknown_field_for, wrong_type};
+use super::limit::{Limit, RowCount};
+use super::options::QueryOptions;
+use super::other_names;
+use super::rank::Ranking;
+use crate::error::{Error, Result};
+use crate::query::request::{Aggregate, Consistency, Include, Paging, Query, RankBy, Subquery};
+use crate::types::DistanceMetric;
+use crate::types::limits::QUERY_LIMIT_MAX;
+
+object! {
+    /// A query for ranked rows, or for aggregates over rows.
+    #[schemars(rename = "Query")]
+    pub(in crate::http) struct SingleQuery<'a> {
+        /// The order of rows. Defaults to id order if `filters` is set.
+        rank_by: Optional<'a, Ranking>,
+        /// Maximum number of rows or groups. A query for rows needs `limit` or `top_k`.
+        limit: Lazy<'a, Limit<'a>>,
+        /// An alias for a numeric `limit`.
+        top_k: Lazy<'a, RowCount>,
+        /// Number of rows or groups to skip.
+        offset: Optional<'a, usize>,
+        /// Restricts the query to matching rows.
+        filters: Optional<'a, FilterExpr>,
+        /// The attributes to return, or true for all. Defaults to none.
+        include_attributes: Optional<'a, BoolOr<AttributeNames>>,
+        /// Returns all attributes except these.
+        exclude_attributes: Optional<'a, AttributeNames>,
+        /// Values to compute for each row: a score, `[attribute, "VectorDist", vector]` or `["Highlight", attribute]`.
+        compute_attributes: Optional<'a, Computations>,
+        /// Aggregates to return instead of rows, by label, such as `["Count"]` or `["Sum", attribute]`.
+        aggregate_by: Optional<'a, Aggregations>,
+        /// The keys to group aggregates by: attribute names or `{alias: ["ForEachUnique", attribute]}`.
+        group_by: Optional<'a, GroupKeys>,
+        /// The distance metric, which must match the namespace's.
+        distance_metric: Optional<'a, Keyword<DistanceMetric>>,
+        /// Paginates over a fixed state: true for the first page, then the previous page's `next_cursor`.
+        pub(super) cursor: Optional<'a, BoolOr<CursorText<'a>>>,
+        /// Whether to evict the namespace from the cache first, to benchmark cold queries.
+        pub(super) disable_cache: Optional<'a, bool>,
+        ..pub(super) options: QueryOptions<'a>,
+    }
+}
+
+/// The `next_cursor` of the previous page.
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
+pub(super) struct CursorText<'a>(pub(super) &'a str);
+
+impl<'a> FromJson<'a> for BoolOr<CursorText<'a>> {
+    fn from_json(path: &str, value: &'a Value) -> Result<Self> {
+        match value {
+            Value::Bool(flag) => Ok(Self::Bool(*flag)),
+            Value::String(text) => Ok(Self::Value(CursorText(text))),
+            other => Err(wrong_type(path, other, "true or a string")),
+        }
+    }
+}
+
+/// Rejects the unknown fields of a query, with a hint that may quote its `entries`.
+pub(super) fn reject_unknown(
+    unknown: UnknownFields<'_>,
+    entries: &Map<String, Value>,
+) -> Result<()> {
+    for (name, value) in unknown {
+        return Err(match (name, value) {
+            ("fusion" | "rerank_by", Value::Null | Value::Bool(false)) => continue,
+            ("fusion" | "rerank_by", _) => Error::invalid(format!("`{name}` needs `queries`")),
+            _ => match other_names::in_query(name, entries) {
+                Some(form) => unknown_field_for(name, &form),
+                None => unknown_field(name, &[SingleQuery::names(), vec!["rerank_by"]].concat()),
+            },
+        });
+    }
+    Ok(())
+}
+
+impl<'a> SingleQuery<'a> {
+    /// Hashes the fields that determine the rows and their order, so that a cursor cannot be used with another query.
+    pub(super) fn fingerprint(&self) -> u64 {
+        let fields = [
+            self.rank_by.raw(),
+            self.filters.raw(),
+            self.aggregate_by.raw(),
+            self.group_by.raw(),
+        ];
+        // Serializing parsed JSON cannot fail.
+        xxhash_rust::xxh3::xxh3_64(&serde_json::to_vec(&fields).unwrap_or_default())
+    }
+
+    /// Builds the engine's subquery. Errors: `Malformed` for wrong shapes, `InvalidRequest` for invalid values or combinations.
+    pub(super) fn to_subquery(
+        &self,
+        consistency: Consistency,
+        allow_degraded: bool,
+        paging: Paging,
+    ) -> Result<Subquery> {
+        if self.aggregate_by.is_set() {
+            return self.aggregate(paging).map(Subquery::Totals);
+        }
+        if self.group_by.is_set() {
+            return Err(invalid("group_by", "needs `aggregate_by`"));
+        }
+        let filter = self.filters.get()?.map(|filter| filter.0);
+        let rank_by = self.ranking()?;
+        let (limit, offset) = self.window()?;
+        let compute = self.compute_attributes.get()?.unwrap_or_default().0;
+        let distance_metric = self.distance_metric.get()?.map(|metric| metric.0);
+        if distance_metric.is_some() && !matches!(rank_by, RankBy::Vector { .. }) {
+            return Err(invalid(
+                "distance_metric",
+                "expected only when ranking by a vector",
+            ));
+        }
+        Ok(Subquery::Rows(Query {
+            rank_by,
+            limit: limit.total,
+            per: limit.per()?,
+            offset,
+            paging,
+            filter,
+            include: self.include()?,
+            compute,
+            distance_metric,
+            consistency,
+            allow_degraded,
+        }))
+    }
+
+    fn aggregate(&self, paging: Paging) -> Result<Aggregate> {
+        // The API tells row queries from aggregations by shape, so mixing them is malformed.
+        for (name, is_set) in [
+            ("rank_by", self.rank_by.is_set()),
+            ("include_attributes", self.include_attributes.is_set()),
+            ("exclude_attributes", self.exclude_attributes.is_set()),
+        ] {
+            if is_set {
+                let message = format!("expected `aggregate_by` or `{name}`, found both");
+                return Err(Error::malformed(message));
+            }
+        }
+        if self.distance_metric.is_set() {
+            return Err(invalid(
+                "distance_metric",
+                "not expected with `aggregate_by`",
+            ));
+        }
+        let folds = self.aggregate_by.get()?.unwrap_or_default().0;
+        let groups = self.group_by.get()?.unwrap_or_default().validate(&folds)?;
+        let limit = self.limit()?.map(|limit| limit.total);
+        if groups.is_empty() && limit.is_some() {
+            return Err(Error::invalid(
+                "`limit` (or `top_k`) with `aggregate_by` needs `group_by`",
+            ));
+        }
+        if self.offset.is_set() && (groups.is_empty() || paging.is_on()) {
+            let message = "requires `group_by` and cannot be combined with `cursor`";
+            return Err(invalid("offset", message));
+        }
+        let offset = self.offset.get()?.unwrap_or(0);
+        Ok(Aggregate {
+            folds,
+            groups,
+            offset,
+            limit: limit.unwrap_or(QUERY_LIMIT_MAX.saturating_sub(offset).max(1)),
+            paging,
+            filter: self.filters.get()?.map(|filter| filter.0),
+        })
+    }
+
+    fn ranking(&self) -> Result<RankBy> {
+        match (self.rank_by.get()?, self.filters.is_set()) {
+            (None, true) => Ok(RankBy::Id),
+            (None, false) => Err(Error::invalid(
+                "the query is empty: expected `rank_by`, `aggregate_by` or `filters`",
+            )),
+            (Some(Ranking(RankBy::Vector { exact: true, .. })), false) => {
+                Err(invalid("rank_by", "`kNN` needs `filters`; `ANN` does not"))
+            }
+            (Some(Ranking(rank_by)), _) => Ok(rank_by),
+        }
+    }
+
+    fn limit(&self) -> Result<Option<Limit<'a>>> {
+        match (self.limit.raw(), self.top_k.raw()) {
+            (Some(_), Some(_)) => Err(Error::invalid("expected `limit` or `top_k`, found both")),
+            (Some(_), None) => self.limit.parse(),
+            (None, _) => Ok(self.top_k.parse()?.map(Limit::from)),
+        }
+    }
+
+    /// Returns the limit and offset of a query for rows.
+    fn window(&self) -> Result<(Limit<'a>, usize)> {
+        let limit = self
+            .limit()?
+            .ok_or_else(|| Error::invalid("missing `limit` (or `top_k`)"))?;
+        let offset = self.offset.get()?.unwrap_or(0);
+        if offset.saturating_add(limit.total) > QUERY_LIMIT_MAX {
+            return Err(Error::invalid(format!(
+                "`offset` and `limit` are too large: expected a sum of at most {QUERY_LIMIT_MAX}, found {offset} and {}",
+                limit.total
+            )));
+        }
+        Ok((limit, offset))
+    }
+
+    fn include(&self) -> Result<Include> {
+        if self.include_attributes.is_set() && self.exclude_attributes.is_set() {
+            return Err(Error::invalid(
+                "expected `include_attributes` or `exclude_attributes`, found both",
+            ));
+        }
+        if let Some(AttributeNames(names)) = self.exclude_attributes.get()? {
+            if names.iter().any(|name| name == "id") {
+                return Err(invalid("exclude_attributes", "`id` cannot be excluded"));
+            }
+            return Ok(Include::Except(names));
+        }
+        Ok(match self.include_attributes.get()? {
+            None | Some(BoolOr::Bool(false)) => Include::Nothing,
+            Some(BoolOr::Bool(true)) => Include::Everything,
+            Some(BoolOr::Value(AttributeNames(mut names))) => {
+                // The id is always returned.
+                names.retain(|name| name != "id");
+                Include::Only(names)
+            }
+        })
+    }
+}

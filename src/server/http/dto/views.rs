@@ -1,0 +1,261 @@
+//! Serializers for borrowed rows, aggregates and values, whose keys depend on the data.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use chrono::{DateTime, SecondsFormat};
+use serde::ser::{SerializeMap, SerializeSeq};
+use serde::{Serialize, Serializer};
+use serde_json::{Value as Json, json};
+
+use super::common::VectorEncoding;
+use crate::query::reply::{ComputedValue, Dist, Explanation, Group, Row, Total};
+use crate::text::Fragment;
+use crate::types::{DocId, Timestamp, Value};
+
+/// Rows in order.
+#[cfg_attr(
+    test,
+    derive(schemars::JsonSchema),
+    schemars(inline, with = "Vec<RowView<'a>>")
+)]
+pub(super) struct Rows<'a> {
+    pub(super) rows: &'a [Row],
+    pub(super) encoding: VectorEncoding,
+}
+
+impl Serialize for Rows<'_> {
+    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+        let encoding = self.encoding;
+        out.collect_seq(self.rows.iter().map(|row| RowView { row, encoding }))
+    }
+}
+
+/// A result row: its id, its distance or score in `$dist`, and the requested attributes.
+#[cfg_attr(
+    test,
+    derive(schemars::JsonSchema),
+    schemars(rename = "Row", with = "serde_json::Map<String, Json>")
+)]
+#[cfg_attr(test, schemars(extend(
+    "required" = ["id"],
+    "properties" = {"id": {"$ref": "#/components/schemas/Id"}, "$dist": {"type": "number"}}
+)))]
+struct RowView<'a> {
+    row: &'a Row,
+    encoding: VectorEncoding,
+}
+
+impl Serialize for RowView<'_> {
+    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+        let mut map = out.serialize_map(None)?;
+        map.serialize_entry("id", &IdView(&self.row.id))?;
+        if let Some(dist) = self.row.dist {
+            map.serialize_entry("$dist", &DistView(dist))?;
+        }
+        for (name, value) in &self.row.attributes {
+            // The API leaves missing attributes out.
+            if *value != Value::Null {
+                let encoding = self.encoding;
+                map.serialize_entry(&**name, &ValueView { value, encoding })?;
+            }
+        }
+        for (name, computed) in &self.row.computed {
+            match computed {
+                ComputedValue::Dist(dist) => map.serialize_entry(&**name, &DistView(*dist))?,
+                ComputedValue::Fragments(fragments) => {
+                    let fragments: Vec<Json> = fragments.iter().map(fragment_view).collect();
+                    map.serialize_entry(&**name, &fragments)?;
+                }
+            }
+        }
+        if !self.row.explained.is_empty() {
+            let explained = self.row.explained.iter().map(explanation_view);
+            map.serialize_entry("$explain", &explained.collect::<Vec<Json>>())?;
+        }
+        map.end()
+    }
+}
+
+fn fragment_view(fragment: &Fragment) -> Json {
+    let mut view = json!({"text": fragment.text});
+    if let Some(place) = &fragment.place {
+        let ends = |range: &Range<usize>| [range.start, range.end];
+        view["fragment_range"] = json!(ends(&place.range));
+        view["match_ranges"] = place.matches.iter().map(|one| json!(ends(one))).collect();
+        if let Some(element) = place.element {
+            view["array_index"] = json!(element);
+        }
+    }
+    view
+}
+
+fn explanation_view(one: &Explanation) -> Json {
+    let mut view = json!({
+        "query": one.query,
+        "rank": one.rank,
+        "terms": one.terms,
+        "filtered_out": one.filtered_out,
+    });
+    if let Some(dist) = one.dist {
+        view["dist"] = json!(DistView(dist));
+    }
+    view
+}
+
+struct DistView(Dist);
+
+impl Serialize for DistView {
+    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+        match self.0 {
+            // Print with `f32` precision if the value is in range.
+            Dist::Distance(distance) if (distance as f32).is_finite() => {
+                out.serialize_f32(distance as f32)
+            }
+            Dist::Distance(distance) => out.serialize_f64(distance),
+            Dist::Score(score) => out.serialize_f64(score),
+        }
+    }
+}
+
+/// Aggregates by label.
+#[cfg_attr(
+    test,
+    derive(schemars::JsonSchema),
+    schemars(inline, with = "serde_json::Map<String, Json>")
+)]
+pub(super) struct TotalsView<'a>(pub(super) &'a [(Arc<str>, Total)]);
+
+impl Serialize for TotalsView<'_> {
+    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+        let totals = self.0.iter();
+        out.collect_map(totals.map(|(label, total)| (&**label, TotalView(*total))))
+    }
+}
+
+struct TotalView(Total);
+
+impl Serialize for TotalView {
+    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+        match self.0 {
+            Total::Integer(total) => out.serialize_i128(total),
+            Total::Float(total) => out.serialize_f64(total),
+            Total::Datetime(time) => out.serialize_str(&nanoseconds(time)),
+            Total::Missing => out.serialize_unit(),
+        }
+    }
+}
+
+/// Groups with their keys and aggregates.
+#[cfg_attr(
+    test,
+    derive(schemars::JsonSchema),
+    schemars(inline, with = "Vec<serde_json::Map<String, Json>>")
+)]
+pub(super) struct GroupsView<'a> {
+    pub(super) keys: &'a [Arc<str>],
+    pub(super) labels: &'a [Arc<str>],
+    pub(super) groups: &'a [Group],
+}
+
+impl Serialize for GroupsView<'_> {
+    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+        out.collect_seq(
+            self.groups
+                .iter()
+                .map(|group| GroupView { all: self, group }),
+        )
+    }
+}
+
+struct GroupView<'a> {
+    all: &'a GroupsView<'a>,
+    group: &'a Group,
+}
+
+impl Serialize for GroupView<'_> {
+    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+        let mut map = out.serialize_map(None)?;
+        for (name, value) in self.all.keys.iter().zip(&self.group.key) {
+            let encoding = VectorEncoding::Float;
+            map.serialize_entry(&**name, &ValueView { value, encoding })?;
+        }
+        for (label, total) in self.all.labels.iter().zip(&self.group.totals) {
+            map.serialize_entry(&**label, &TotalView(*total))?;
+        }
+        map.end()
+    }
+}
+
+/// A document id: an unsigned 64-bit integer, a UUID, or a string of at most 64 bytes.
+#[cfg_attr(
+    test,
+    derive(schemars::JsonSchema),
+    schemars(rename = "Id", with = "u64")
+)]
+#[cfg_attr(test, schemars(extend("type" = ["integer", "string"])))]
+pub(super) struct IdView<'a>(pub(super) &'a DocId);
+
+impl Serialize for IdView<'_> {
+    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+        match self.0 {
+            DocId::Uint(id) => out.serialize_u64(*id),
+            DocId::Uuid(id) => out.collect_str(&id.as_hyphenated()),
+            DocId::String(id) => out.serialize_str(id),
+        }
+    }
+}
+
+struct ValueView<'a> {
+    value: &'a Value,
+    encoding: VectorEncoding,
+}
+
+impl Serialize for ValueView<'_> {
+    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+        match self.value {
+            Value::Null => out.serialize_unit(),
+            Value::Bool(value) => out.serialize_bool(*value),
+            Value::Int(value) => out.serialize_i64(*value),
+            Value::Uint(value) => out.serialize_u64(*value),
+            Value::Float(value) => out.serialize_f64(*value),
+            Value::Datetime(time) => out.serialize_str(&nanoseconds(*time)),
+            Value::Uuid(id) => out.collect_str(&id.as_hyphenated()),
+            Value::String(text) => out.serialize_str(text),
+            Value::Bytes(bytes) => out.serialize_str(&STANDARD.encode(bytes)),
+            Value::Sparse(entries) => {
+                out.collect_map(entries.iter().map(|(dim, weight)| (&**dim, weight)))
+            }
+            Value::Array(values) => {
+                let encoding = self.encoding;
+                out.collect_seq(values.iter().map(|value| ValueView { value, encoding }))
+            }
+            Value::Vector(numbers) => match self.encoding {
+                VectorEncoding::Float => {
+                    let mut list = out.serialize_seq(Some(numbers.len()))?;
+                    for number in numbers.iter() {
+                        list.serialize_element(number)?;
+                    }
+                    list.end()
+                }
+                VectorEncoding::Base64 => {
+                    let bytes: Vec<u8> = numbers
+                        .iter()
+                        .flat_map(|number| number.to_le_bytes())
+                        .collect();
+                    out.serialize_str(&STANDARD.encode(bytes))
+                }
+            },
+        }
+    }
+}
+
+/// Formats as `2024-03-02T00:00:00.000000000Z`, or as raw milliseconds if out of calendar range.
+fn nanoseconds(time: Timestamp) -> String {
+    DateTime::from_timestamp_millis(time.0).map_or_else(
+        || time.0.to_string(),
+        |time| time.to_rfc3339_opts(SecondsFormat::Nanos, true),
+    )
+}

@@ -1,0 +1,90 @@
+//! The table of operations, with their request and response types.
+
+use serde_json::{Value, json};
+
+use super::builder::Builder;
+use crate::http::dto::compaction::{
+    CompactionConfig, CompactionReply, CompactionUpdate, FlushReply, OperationHandle,
+    OperationStatus,
+};
+use crate::http::dto::load::LoadReply;
+use crate::http::dto::multi::MultiQuery;
+use crate::http::dto::namespace::{Metadata, Namespaces, SchemaReply};
+use crate::http::dto::recall::{RecallQuery, RecallReply};
+use crate::http::dto::reply::{PlanReply, QueryReply};
+use crate::http::dto::schema::SchemaUpdate;
+use crate::http::dto::settings::MetadataUpdate;
+use crate::http::dto::stats::StatsReply;
+use crate::http::dto::status::{Status, WarmReply};
+use crate::http::dto::subquery::SingleQuery;
+use crate::http::dto::write::Write;
+use crate::http::dto::written::WriteReply;
+use crate::http::export::Export;
+use crate::http::process::HealthReply;
+use crate::http::{
+    BULK, COMPACT, COMPACTION, EXPLAIN, EXPORT, EXPORT_PAGES, FLUSH, HEALTH, LIVEZ, METADATA_V1,
+    METADATA_V2, METRICS, NAMESPACE, NAMESPACES, OPENAPI, OPERATION, PURGE_CACHE, QUERY, READY,
+    READYZ, RECALL, SCHEMA, STATS, UNDELETE, WARM, WARM_CACHE,
+};
+use crate::types::DistanceMetric;
+
+/// Builds the OpenAPI document.
+#[rustfmt::skip]
+pub(super) fn document() -> Value {
+    let (text, flag) = (&json!({"type": "string"}), &json!({"type": "boolean"}));
+    let range = |min: u64, max: u64| json!({"type": "integer", "minimum": min, "maximum": max});
+    let one_of = |names: &[&str]| json!({"type": "string", "enum": names});
+    let mut api = Builder::new();
+    api.route("get", NAMESPACES, "list", "Lists namespaces, sorted by name.")
+        .query("prefix", text).query("cursor", text).query("page_size", &range(1, 1_000)).reply::<Namespaces>(200);
+    api.route("post", NAMESPACE, "write", "Writes atomically; 200 means durable.")
+        .idempotent().body::<Write>().reply::<WriteReply>(200);
+    api.route("delete", NAMESPACE, "delete", "Deletes the namespace.").query("purge", flag).reply::<Status>(200);
+    api.route("post", QUERY, "query", "Runs one query or several.")
+        .body::<SingleQuery>().or::<MultiQuery>().reply::<QueryReply>(200);
+    api.route("post", EXPLAIN, "explain", "Returns the plan of a query.")
+        .body::<SingleQuery>().or::<MultiQuery>().reply::<PlanReply>(200);
+    api.route("post", RECALL, "recall", "Measures the recall of vector search.").body::<RecallQuery>().reply::<RecallReply>(200);
+    api.route("get", SCHEMA, "schema", "Returns the schema.").reply::<SchemaReply>(200);
+    api.route("post", SCHEMA, "updateSchema", "Updates the schema.").body::<SchemaUpdate>().reply::<SchemaReply>(200);
+    api.route("get", METADATA_V2, "metadata", "Returns the metadata.").reply::<Metadata>(200);
+    api.route("get", METADATA_V1, "metadataV1", "Returns the metadata, for older clients.").reply::<Metadata>(200);
+    api.route("patch", METADATA_V1, "updateMetadata", "Updates the namespace's settings.")
+        .body::<MetadataUpdate>().reply::<Metadata>(200);
+    api.route("get", WARM, "warm", "Starts warming the cache and reports progress.").reply::<WarmReply>(202);
+    api.route("get", WARM_CACHE, "warmCache", "Warms the cache, for benchmark tools.").reply::<WarmReply>(202);
+    api.route("get", PURGE_CACHE, "purgeCache", "Evicts the namespace from the cache.").reply::<Status>(200);
+    api.route("get", EXPORT, "export", "Exports a page of documents, for older clients.")
+        .query("cursor", text).reply::<Export>(200);
+    api.route("get", EXPORT_PAGES, "exportPages", "Exports further pages, for older clients.")
+        .query("cursor", text).reply::<Export>(200);
+    api.route("post", FLUSH, "flush", "Flushes the log's rows to segments (extension).").reply::<FlushReply>(200);
+    api.route("post", BULK, "bulk", "Loads a file of any size, in several commits (extension).")
+        .query("on_error", &one_of(&["abort", "skip"])).query("id", text).query("vector", text).query("map", text)
+        .query("number_rows", flag).query("encoding", text).query("decimal", &one_of(&[".", ","]))
+        .query("dates", &one_of(&["dmy", "mdy"])).query("schema", text)
+        .query("distance_metric", &one_of(&DistanceMetric::ALL.map(DistanceMetric::name)))
+        .query("format", &one_of(&["ndjson", "json", "csv", "tsv", "parquet", "arrow", "feather", "npy", "fvecs"]))
+        .query("dry_run", flag).idempotent()
+        .file("application/x-ndjson").file("application/json").file("text/csv")
+        .file("application/vnd.apache.parquet").file("application/vnd.apache.arrow.stream").reply::<LoadReply>(200);
+    api.route("post", COMPACT, "compact", "Merges segments and reclaims deleted rows (extension).")
+        .query("wait_ms", &range(0, 30_000)).query("if_needed", flag)
+        .reply::<CompactionReply>(200).reply::<OperationHandle>(202);
+    api.route("get", OPERATION, "operation", "Returns the status of a compaction that answered 202.")
+        .reply::<OperationStatus>(200);
+    api.route("post", UNDELETE, "undelete", "Restores the last deleted namespace of this name (extension).")
+        .reply::<Status>(200);
+    api.route("get", COMPACTION, "compaction", "Returns the compaction settings (extension).").reply::<CompactionConfig>(200);
+    api.route("put", COMPACTION, "updateCompaction", "Updates the compaction settings (extension).")
+        .body::<CompactionUpdate>().reply::<CompactionConfig>(200);
+    api.route("get", STATS, "stats", "Returns storage statistics (extension).").reply::<StatsReply>(200);
+    api.route("get", LIVEZ, "live", "Checks that the process responds.").reply::<Status>(200);
+    api.route("get", READY, "ready", "Checks that the server accepts requests.").reply::<Status>(200);
+    api.route("get", READYZ, "readyz", "Checks readiness, like `/ready`.").reply::<Status>(200);
+    api.route("get", HEALTH, "health", "Returns diagnostics; 503 if the store is failing.")
+        .reply::<HealthReply>(200).reply::<HealthReply>(503);
+    api.route("get", METRICS, "metrics", "Returns metrics in the Prometheus text format.").status(200);
+    api.route("get", OPENAPI, "openapi", "Returns this document.").status(200);
+    api.finish()
+}

@@ -1,0 +1,40 @@
+//! Checks that `docs/openapi.json` is current and complete.
+
+use std::collections::BTreeSet;
+
+use super::routes::document;
+
+#[test]
+#[expect(
+    clippy::disallowed_methods,
+    reason = "a switch of this test, not a setting"
+)]
+fn checked_in_document_matches_the_types() {
+    let text = format!("{:#}\n", document());
+    if std::env::var_os("ELACSYM_TEST_WRITE_GOLDEN").is_some() {
+        return std::fs::write("docs/openapi.json", text).expect("the document is written");
+    }
+    assert!(
+        text == super::DOCUMENT,
+        "docs/openapi.json is stale: run `ELACSYM_TEST_WRITE_GOLDEN=1 cargo test -p elacsym --lib openapi`"
+    );
+}
+
+#[test]
+fn routes_described_are_those_served() {
+    let document = document();
+    let paths = document["paths"].as_object().expect("paths");
+    let described: BTreeSet<&str> = paths.keys().map(String::as_str).collect();
+    assert_eq!(described, crate::http::SERVED.into_iter().collect());
+}
+
+#[test]
+fn every_reference_names_a_component() {
+    let document = document();
+    let text = document.to_string();
+    for part in text.split("\"#/components/schemas/").skip(1) {
+        let name = part.split('"').next().unwrap_or_default();
+        let component = &document["components"]["schemas"][name];
+        assert!(component.is_object(), "{name}");
+    }
+}
