@@ -67,7 +67,9 @@ fn main() {
                 target_recall: (percent > 0).then_some(percent as f64 / 100.0),
                 ..QueryRequest::from(query)
             };
-            let reply = runtime.block_on(engine.ask(&name, &asked)).map(Reply::from);
+            let reply = runtime
+                .block_on(engine.query(&name, &asked))
+                .map(Reply::from);
             let taken = began.elapsed().as_nanos() as u64;
             answers.extend_from_slice(&taken.to_le_bytes());
             let mut rows = reply.expect("an answer").rows.into_iter();

@@ -100,7 +100,7 @@ fn main() {
             let asked = nearest(&values(dims), 10);
             let name = NamespaceName::parse(&format!("d{dims}")).expect("a name");
             for _ in 0..REQUESTS_A_ROUND {
-                let reply = runtime.block_on(engine.query(&name, asked.clone()));
+                let reply = runtime.block_on(engine.query_one(&name, asked.clone()));
                 assert_eq!(reply.expect("an answer").rows.len(), 1);
             }
             let each = (cpu_of("self").unwrap_or_default() - before).as_secs_f64() * 1e6

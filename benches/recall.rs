@@ -24,7 +24,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use elacsym::namespace::{Engine, EngineOptions, World};
+use elacsym::engine::{Engine, EngineOptions, World};
 use elacsym::query::request::QueryRequest;
 use elacsym::runtime::{ComputePool, SeededEntropy, SystemClock};
 use elacsym::store::object::ObjectBucket;
@@ -168,7 +168,7 @@ fn measure(set: &Set) {
                 for (query, nearest) in set.queries.chunks_exact(set.dims).zip(&nearest) {
                     let asked = asked(query, target);
                     let answers = runtime
-                        .block_on(engine.ask(&name, &asked))
+                        .block_on(engine.query(&name, &asked))
                         .expect("an answer");
                     let reply = elacsym::query::reply::Reply::from(answers);
                     let is_near =

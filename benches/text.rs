@@ -82,7 +82,7 @@ fn main() {
                 ..engine::nearest(&[], ROWS)
             };
             let began = Instant::now();
-            let reply = runtime.block_on(engine.query(&name, query));
+            let reply = runtime.block_on(engine.query_one(&name, query));
             let taken = began.elapsed().as_nanos() as u64;
             answers.extend_from_slice(&taken.to_le_bytes());
             let mut rows = reply.expect("an answer").rows.into_iter();

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use elacsym::config::CacheSettings;
-use elacsym::namespace::{Compaction, Engine, EngineOptions, World};
+use elacsym::engine::{Compaction, Engine, EngineOptions, World};
 use elacsym::query::request::{Consistency, Include, Paging, Query, RankBy};
 use elacsym::runtime::memory::memory_bytes;
 use elacsym::runtime::{ComputePool, OsEntropy, SystemClock};

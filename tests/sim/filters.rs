@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use elacsym::namespace::Engine;
+use elacsym::engine::Engine;
 use elacsym::query::request::Consistency;
 use elacsym::types::document::{AttributeSpec, RawValue, SchemaSpec};
 use elacsym::types::filter::{CompareOp, Filter};
@@ -63,7 +63,7 @@ impl Client {
         for filter in [None, Some(filter)] {
             let (name, query) = (name_of(namespace), query(filter, Consistency::Strong));
             let heard = self
-                .call(async move |engine: Engine| engine.query(&name, query).await)
+                .call(async move |engine: Engine| engine.query_one(&name, query).await)
                 .await;
             let rows = heard.map(|reply| {
                 let rows = reply.rows.iter().map(document_of);

@@ -4,10 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use elacsym::background::{Background, BackgroundOptions};
+use elacsym::engine::{Compaction, Engine, EngineOptions, GarbageCollection, World as EngineWorld};
 use elacsym::lsm::Rotation;
-use elacsym::namespace::{
-    Compaction, Engine, EngineOptions, GarbageCollection, World as EngineWorld,
-};
 use elacsym::runtime::clock::sleep_ms;
 use elacsym::runtime::{ComputePool, SeededEntropy};
 use elacsym::store::Bucket;

@@ -1,6 +1,6 @@
 //! Historical reads, which must match every other read at the same sequence.
 
-use elacsym::namespace::Engine;
+use elacsym::engine::Engine;
 use elacsym::query::reply::Reply;
 use elacsym::query::request::{AsOf, Consistency, QueryRequest};
 use elacsym::types::WalSeq;
@@ -31,7 +31,7 @@ impl Client {
         };
         let name = name_of(KEPT);
         let heard = self
-            .call(async move |engine: Engine| engine.ask(&name, &asked).await.map(Reply::from))
+            .call(async move |engine: Engine| engine.query(&name, &asked).await.map(Reply::from))
             .await;
         self.note(format_args!("heard {}", show_rows(&heard)));
         match heard {

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use elacsym::background::BackgroundOptions;
+use elacsym::engine::{Compaction, GarbageCollection};
 use elacsym::lsm::Policy;
-use elacsym::namespace::{Compaction, GarbageCollection};
 use elacsym::query::request::Consistency;
 use elacsym::runtime::clock::sleep_ms;
 use elacsym::runtime::tasks::Tasks;

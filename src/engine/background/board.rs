@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::engine::{AttendOutcome, OpenTail};
 use crate::format::dirty::DirtyHint;
-use crate::namespace::{AttendOutcome, OpenTail};
 use crate::store::ListEntry;
 use crate::types::{NamespaceId, NamespaceName, limits};
 

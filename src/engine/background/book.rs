@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use crate::engine::{DirtyNote, OpenTail};
 use crate::format::dirty::{DirtyHint, DirtyNamespace};
-use crate::namespace::{DirtyNote, OpenTail};
 use crate::types::{NamespaceId, limits};
 
 type Notes = BTreeMap<NamespaceId, DirtyNote>;

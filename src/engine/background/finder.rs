@@ -9,10 +9,10 @@ use super::BackgroundOptions;
 use super::board::{Board, Delays, is_within};
 use super::book::Book;
 use super::sweep::Sweep;
+use crate::engine::{AttendOutcome, Engine, World};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::dirty;
 use crate::format::path::{self, DirtyKey};
-use crate::namespace::{AttendOutcome, Engine, World};
 use crate::runtime::Shutdown;
 use crate::runtime::clock::{sleep_ms, within_ms};
 use crate::store::{GetOutcome, ListEntry, StoreError};
@@ -357,7 +357,7 @@ impl Finder {
         let waited_ms = now.saturating_sub(waiting.written_at.0).max(0);
         let age_ms = i64::try_from(self.options.flush_age_ms).unwrap_or(i64::MAX);
         let since = i64::try_from(self.now()).unwrap_or(i64::MAX);
-        let note = crate::namespace::DirtyNote {
+        let note = crate::engine::DirtyNote {
             name: name.clone(),
             since_ms: since.saturating_sub(waited_ms.min(age_ms)),
             flushed: waiting.flushed,

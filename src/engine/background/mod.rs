@@ -11,7 +11,7 @@ mod sweep;
 #[cfg(test)]
 mod tests;
 
-use crate::namespace::{Engine, World};
+use crate::engine::{Engine, World};
 use crate::runtime::Shutdown;
 use crate::runtime::tasks::Tasks;
 use crate::types::limits;

@@ -2,8 +2,8 @@
 
 use std::collections::VecDeque;
 
+use crate::engine::Engine;
 use crate::error::Result;
-use crate::namespace::Engine;
 use crate::types::{NamespaceName, limits};
 
 /// Names requested per listing.

@@ -6,8 +6,8 @@ mod engines;
 
 use uuid::Uuid;
 
+use crate::engine::OpenTail;
 use crate::format::dirty::{DirtyHint, DirtyNamespace};
-use crate::namespace::OpenTail;
 use crate::types::{NamespaceId, NamespaceName, WalSeq};
 
 fn id(n: u128) -> NamespaceId {

@@ -10,8 +10,9 @@ use std::sync::Arc;
 use roaring::RoaringBitmap;
 use tokio::sync::Mutex;
 
-use super::handle::{Namespace, View};
-use super::read::of_segment;
+use super::handle::Namespace;
+use super::lost::of_segment;
+use super::view::View;
 use crate::error::{Error, Result};
 use crate::filter::RowMask;
 use crate::format::{deletions, path};
@@ -43,12 +44,12 @@ struct DeleteCache {
 
 /// A segment with new deletions that a flush must commit.
 #[derive(Debug, Clone)]
-pub(super) struct SegmentDeletes {
-    pub(super) segment: SegmentId,
+pub(crate) struct SegmentDeletes {
+    pub(crate) segment: SegmentId,
     /// The generation of its committed deletions.
-    pub(super) base: u32,
+    pub(crate) base: u32,
     /// All deleted rows, committed and pending.
-    pub(super) rows: RoaringBitmap,
+    pub(crate) rows: RoaringBitmap,
 }
 
 impl Namespace {
@@ -65,7 +66,7 @@ impl Namespace {
     ///
     /// This resurrects no rows elsewhere: each segment has its own bitmap, and the tail's ids are looked up in each
     /// independently.
-    pub(super) async fn live_rows_without(
+    pub(crate) async fn live_rows_without(
         &self,
         view: &View,
         left_out: &BTreeSet<SegmentId>,
@@ -90,7 +91,7 @@ impl Namespace {
     }
 
     /// Returns the segments with rows deleted between the last flush and `up_to`, which must not exceed the view's seq.
-    pub(super) async fn changed_segments(
+    pub(crate) async fn changed_segments(
         &self,
         view: &View,
         up_to: WalSeq,
@@ -194,7 +195,7 @@ impl Namespace {
     }
 
     /// Reads the committed deletions of a segment. Errors: `Corrupted`; `Unavailable` with code `object_missing`.
-    pub(super) async fn read_deletions(&self, segment: &Segment) -> Result<RoaringBitmap> {
+    pub(crate) async fn read_deletions(&self, segment: &Segment) -> Result<RoaringBitmap> {
         let (n_rows, count) = (segment.rows, segment.deletions.rows);
         match &segment.deletions.bitmap {
             BitmapLocation::Empty => Ok(RoaringBitmap::new()),

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use futures::future::try_join;
 use futures::stream::{self, StreamExt, TryStreamExt};
 
-use super::Shared;
-use super::handle::Log;
+use super::log::Log;
+use super::node::Shared;
 use crate::error::{Error, Fact, Result};
 use crate::format::{Slot, path};
 use crate::lsm::state::Lifecycle;
@@ -131,7 +131,7 @@ fn misfit(wal: &Wal, seq: WalSeq, slot: SlotName) -> Error {
 }
 
 async fn open_from(wal: &Wal, base: State, until: WalSeq) -> Result<OpenOutcome> {
-    let (mut log, below) = match recall(wal, base).await? {
+    let (mut log, below) = match load_tail(wal, base).await? {
         TailLoad::Is(log, below) => (*log, below),
         TailLoad::Lacks(slot) => return Ok(OpenOutcome::Unfit(slot)),
     };
@@ -186,7 +186,7 @@ impl TailAnchor {
 }
 
 /// Reads the tail of a state. Errors: `Unavailable`; `Corrupted` naming the slot. Cancel safe.
-pub(crate) async fn recall(wal: &Wal, base: State) -> Result<TailLoad> {
+pub(crate) async fn load_tail(wal: &Wal, base: State) -> Result<TailLoad> {
     let oldest = base.tail_anchor();
     let slots = match base.life {
         Lifecycle::Reaped => Vec::new(),

@@ -57,7 +57,7 @@ pub struct EngineOptions {
 
 impl EngineOptions {
     /// Whether the log records the API key of each write.
-    pub(super) fn names_authors(&self) -> bool {
+    pub(crate) fn names_authors(&self) -> bool {
         self.is_linking()
     }
 
@@ -67,7 +67,7 @@ impl EngineOptions {
     }
 
     /// The schema stored in segments. Includes log positions unless older versions must read them.
-    pub(super) fn stored(&self, schema: &NamespaceSchema) -> NamespaceSchema {
+    pub(crate) fn stored(&self, schema: &NamespaceSchema) -> NamespaceSchema {
         match self.is_linking() {
             true => schema.with_seq(),
             false => schema.clone(),
@@ -75,7 +75,7 @@ impl EngineOptions {
     }
 
     /// The log writer's options.
-    pub(super) fn wal(&self) -> WalOptions {
+    pub(crate) fn wal(&self) -> WalOptions {
         WalOptions {
             always_check_anchor: self.always_check_anchor,
             format_level: self.format_level,

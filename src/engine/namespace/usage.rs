@@ -1,21 +1,19 @@
-//! Sizes and request counts of open namespaces, for metrics. Makes no store requests.
+//! Sizes and request counts of an open namespace, for metrics. Makes no store requests.
 
 use parking_lot::Mutex;
 
-use super::Engine;
 use super::handle::Namespace;
 use crate::format::wal::HEADER_BYTES;
 use crate::lsm::Segment;
 use crate::lsm::state::Lifecycle;
 use crate::telemetry::metrics::usage::{Requests, Tally, Usage};
-use crate::types::NamespaceName;
 
 /// Half-life of a request's weight in a namespace's recent activity.
 const HALF_LIFE_MS: f64 = 300_000.0;
 
 /// The requests to a namespace, and the monotonic time of the last one.
 #[derive(Debug, Default)]
-pub(super) struct Activity(Mutex<(Requests, u64)>);
+pub(crate) struct Activity(Mutex<(Requests, u64)>);
 
 fn decayed((requests, last_ms): (Requests, u64), now_ms: u64) -> Requests {
     let half_lives = now_ms.saturating_sub(last_ms) as f64 / HALF_LIFE_MS;
@@ -25,45 +23,25 @@ fn decayed((requests, last_ms): (Requests, u64), now_ms: u64) -> Requests {
     }
 }
 
-impl Engine {
-    /// Lists the usage of all open namespaces, as this node last saw them.
-    pub fn usage(&self) -> Vec<Usage> {
-        let now_ms = self.shared.clock.monotonic_ms();
-        self.registry
-            .all()
-            .iter()
-            .filter_map(|namespace| namespace.usage(now_ms))
-            .collect()
-    }
-
-    /// Adds a request to its namespace's tally, if per-namespace metrics are enabled.
-    pub(super) fn tally(
+impl Namespace {
+    /// Counts a request.
+    pub(crate) fn tally(
         &self,
-        name: &NamespaceName,
         kind: fn(&mut Requests) -> &mut Tally,
         seconds: f64,
         is_error: bool,
     ) {
-        if self.shared.options.per_namespace_metrics
-            && let Some(namespace) = self.registry.get(name)
-        {
-            let (mut activity, now_ms) = (
-                namespace.activity.0.lock(),
-                self.shared.clock.monotonic_ms(),
-            );
-            let mut requests = decayed(*activity, now_ms);
-            requests.recent += 1.0;
-            let tally = kind(&mut requests);
-            tally.count += 1;
-            tally.errors += u64::from(is_error);
-            tally.seconds += seconds;
-            *activity = (requests, now_ms);
-        }
+        let (mut activity, now_ms) = (self.activity.0.lock(), self.shared.clock.monotonic_ms());
+        let mut requests = decayed(*activity, now_ms);
+        requests.recent += 1.0;
+        let tally = kind(&mut requests);
+        tally.count += 1;
+        tally.errors += u64::from(is_error);
+        tally.seconds += seconds;
+        *activity = (requests, now_ms);
     }
-}
 
-impl Namespace {
-    fn usage(&self, now_ms: u64) -> Option<Usage> {
+    pub(crate) fn usage(&self, now_ms: u64) -> Option<Usage> {
         let view = self.view();
         let state = &view.state;
         let sum = |size: fn(&Segment) -> u64| {

@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use elacsym::engine::fsck::{self, Finding};
+use elacsym::engine::{Compaction, Engine, EngineOptions, World};
 use elacsym::error::Result;
 use elacsym::format::path;
 use elacsym::format::record::{self, Marker, StoreRecord};
-use elacsym::namespace::fsck::{self, Finding};
-use elacsym::namespace::{Compaction, Engine, EngineOptions, World};
 use elacsym::query::reply::Row;
 use elacsym::query::request::{Consistency, Include, OrderKey, Paging, Query, RankBy};
 use elacsym::runtime::{ComputePool, ManualClock, SeededEntropy};
@@ -286,7 +286,7 @@ impl Library {
             asked.extend(questions().pop().map(|query| (other(), query)));
             asked.extend(questions_of_maps().map(|query| (atlas(), query)));
             for (name, query) in asked {
-                let reply = engine.query(&name, query).await;
+                let reply = engine.query_one(&name, query).await;
                 answers.push(reply.map(|reply| QueryOutput {
                     rows: reply.rows,
                     seq: reply.coverage.as_of_seq,

@@ -1,4 +1,4 @@
-//! Flusher, compactor and index builder steps, mirroring `namespace::flush`, `namespace::compact` and `namespace::index_build`.
+//! Flusher, compactor and index builder steps, mirroring `maintain::flush`, `maintain::compact` and `maintain::index_build`.
 //! As the worst case, none checks that its claim is still active before committing.
 
 use std::collections::BTreeSet;

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use elacsym::engine::{Engine, IdempotencyKey};
 use elacsym::error::Code;
-use elacsym::namespace::{Engine, IdempotencyKey};
 use elacsym::query::request::Consistency;
 use elacsym::runtime::clock::sleep_ms;
 use elacsym::types::WalSeq;
@@ -235,7 +235,7 @@ impl Keeper {
         let client = &self.client;
         let sent = client.note(format_args!("{} is read {consistency:?}", super::NAME));
         let query = shape::query(None, consistency);
-        let ask = async move |engine: Engine| engine.query(&name(), query).await;
+        let ask = async move |engine: Engine| engine.query_one(&name(), query).await;
         let heard = client.call(ask).await;
         let Ok(reply) = heard else {
             let answered = client.note(format_args!("heard {heard:?}"));

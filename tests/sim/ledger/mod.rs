@@ -11,7 +11,7 @@ mod shape;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use elacsym::namespace::WriteLimits;
+use elacsym::engine::WriteLimits;
 use elacsym::types::NamespaceName;
 use parking_lot::Mutex;
 

@@ -1,7 +1,7 @@
 //! Clients that write to one name, and delete and restore its namespace.
 
+use elacsym::engine::Engine;
 use elacsym::error::Code;
-use elacsym::namespace::Engine;
 use elacsym::query::request::Consistency;
 use elacsym::runtime::clock::sleep_ms;
 use elacsym::types::NamespaceName;
@@ -75,7 +75,7 @@ pub(super) async fn write(client: &Client, history: &History) {
 pub(super) async fn read(client: &Client, history: &History) {
     let ask = async |engine: Engine| {
         engine
-            .query(&name(), query(None, Consistency::Strong))
+            .query_one(&name(), query(None, Consistency::Strong))
             .await
     };
     let heard = |reply| Observation::Rows(client.rows_of(&reply));

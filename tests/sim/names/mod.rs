@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use elacsym::background::BackgroundOptions;
-use elacsym::namespace::{Compaction, GarbageCollection};
+use elacsym::engine::{Compaction, GarbageCollection};
 use elacsym::runtime::clock::sleep_ms;
 use elacsym::runtime::tasks::Tasks;
 use elacsym::store::StoreKind;

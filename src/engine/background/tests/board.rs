@@ -2,11 +2,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{hint, id, tail};
 use crate::background::board::{Board, Delays};
-use crate::namespace::AttendOutcome;
+use crate::engine::AttendOutcome;
 use crate::store::ListEntry;
 use crate::types::{NamespaceId, Timestamp, limits};
 
-const NO_TAILS: BTreeMap<NamespaceId, crate::namespace::OpenTail> = BTreeMap::new();
+const NO_TAILS: BTreeMap<NamespaceId, crate::engine::OpenTail> = BTreeMap::new();
 
 fn board() -> Board {
     Board::new(Delays {

@@ -9,9 +9,9 @@ use bytes::Bytes;
 
 use super::{hint, name};
 use crate::background::{Background, BackgroundOptions};
+use crate::engine::{Engine, EngineOptions, World};
 use crate::format::path::{self, DirtyKey};
 use crate::format::{dirty, frame};
-use crate::namespace::{Engine, EngineOptions, World};
 use crate::query::request::{Consistency, Include, Paging, Query, RankBy};
 use crate::runtime::clock::sleep_ms;
 use crate::runtime::{ComputePool, SeededEntropy};
@@ -205,7 +205,11 @@ impl Node {
             consistency,
             allow_degraded: false,
         };
-        let reply = self.engine.query(&name(), query).await.expect("a reply");
+        let reply = self
+            .engine
+            .query_one(&name(), query)
+            .await
+            .expect("a reply");
         reply.coverage.unindexed_rows
     }
 

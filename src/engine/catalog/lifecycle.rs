@@ -1,0 +1,162 @@
+//! Deleting and undeleting namespaces.
+//!
+//! A delete commits a `Drop` entry, marks the namespace for the reaper, then writes the record that frees the name. An
+//! undelete writes the record that restores the name, then commits `Undrop`. `lsm::naming` finds the missing step after a
+//! crash, and explains why a name never resolves to two live namespaces.
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use super::name::{self, NameBinding};
+use super::{Attempt, Catalog};
+use crate::error::{Code, Error, ErrorKind, Fact, Result};
+use crate::format::record::NameRecord;
+use crate::lsm::state::Lifecycle;
+use crate::lsm::{Entry, State};
+use crate::maintain;
+use crate::namespace::{Namespace, not_found, purged};
+use crate::store::Ownership;
+use crate::types::{NamespaceId, NamespaceName, Timestamp};
+
+impl Catalog {
+    /// Drops a namespace and frees its name. Errors: `NotFound` if already dropped.
+    pub(crate) async fn drop_namespace(
+        self: &Arc<Self>,
+        namespace: &Arc<Namespace>,
+        purge: bool,
+    ) -> Result<()> {
+        let ended = drop_log(namespace).await?;
+        self.forget(namespace);
+        // The drop is committed and the record only frees the name. The next open completes this step, so a failure here is
+        // not returned.
+        let (id, name) = (namespace.id(), &namespace.name);
+        let next = namespace.record_of(&ended) + 1;
+        let since = purge.then(|| purged(&ended));
+        if let Err(error) = self.free_name(name, id, next, since).await {
+            let error = error.chain();
+            tracing::warn!(namespace = %name, error, "name record of a dropped namespace was not written");
+        }
+        if purge {
+            self.reap_soon();
+        }
+        Ok(())
+    }
+
+    /// Completes a drop: writes the reaper's marker, then name record `next`.
+    pub(super) async fn free_name(
+        &self,
+        name: &NamespaceName,
+        id: NamespaceId,
+        next: u64,
+        since: Option<Timestamp>,
+    ) -> Result<()> {
+        self.shared.mark_dropped(id, since).await?;
+        let dropped = NameRecord::Dropped { namespace: id };
+        name::put_record(&*self.shared.bucket, name, next, dropped).await?;
+        Ok(())
+    }
+
+    /// Makes one attempt to restore the namespace most recently dropped under `name`.
+    pub(crate) async fn try_undelete(&self, name: &NamespaceName) -> Result<Attempt<()>> {
+        let bucket = &*self.shared.bucket;
+        if let Some(open) = self.find(name).await? {
+            if open.current_view().await?.state.life == Lifecycle::Live {
+                return Err(exists(name));
+            }
+            return Ok(Attempt::Dropped(open));
+        }
+        let next = match name::resolve(bucket, name).await? {
+            NameBinding::Live { .. } => return Ok(Attempt::Again),
+            NameBinding::Nothing { next: 1 } => return Err(not_found(name)),
+            NameBinding::Nothing { next } => next,
+        };
+        let id = name::dropped_by(bucket, name, next - 1).await?;
+        let namespace = self.open_incarnation(name, id, next).await?;
+        let state = Arc::clone(&namespace.view().state);
+        match state.life {
+            Lifecycle::Reaped => return Err(reaped(name)),
+            // Another undelete came first.
+            Lifecycle::Live if state.restored_by() >= next => return Ok(Attempt::Again),
+            // A format level 1 undelete crashed halfway, leaving a live log without a name.
+            Lifecycle::Live => {
+                drop_unnamed(&namespace, &state).await?;
+                return Ok(Attempt::Again);
+            }
+            Lifecycle::Dropped => {}
+        }
+        let restored = NameRecord::Restored { namespace: id };
+        if let Ownership::Other(_) = name::put_record(bucket, name, next, restored).await? {
+            return Ok(Attempt::Again);
+        }
+        // The name is bound from here on. Only an earlier reap can undo that.
+        match revive_log(&namespace, next).await {
+            Ok(()) => Ok(Attempt::Done(())),
+            Err(error) if error.code() == Code::NamespaceReaped => {
+                self.free_name(name, id, next + 1, None).await?;
+                Err(error)
+            }
+            Err(error) => Err(Error::outcome_unknown(format!(
+                "undelete of namespace `{name}` has begun, and will be finished by the next request to it"
+            ))
+            .with_source(error)),
+        }
+    }
+}
+
+/// Commits `Drop` and returns the last live state. Errors: `NotFound` if already dropped.
+async fn drop_log(namespace: &Arc<Namespace>) -> Result<State> {
+    let ended = Mutex::new(None);
+    let dropped = maintain::commit_decided(namespace, |state, batch| {
+        if state.life != Lifecycle::Live {
+            return Err(not_found(&namespace.name));
+        }
+        *ended.lock() = Some(state.clone());
+        Ok(Some(Entry::Drop { batch }))
+    });
+    dropped.await?;
+    ended.into_inner().ok_or_else(|| not_found(&namespace.name))
+}
+
+/// Drops an unnamed log if it is unchanged since `seen`. Returns whether it did.
+pub(super) async fn drop_unnamed(namespace: &Arc<Namespace>, seen: &State) -> Result<bool> {
+    let dropped = maintain::commit_decided(namespace, |state, batch| {
+        let is_same = state.seq == seen.seq && state.life == Lifecycle::Live;
+        Ok(is_same.then_some(Entry::Drop { batch }))
+    });
+    Ok(dropped.await?.is_some())
+}
+
+/// Commits `Undrop` for an existing name record. Idempotent.
+///
+/// Errors: `Gone` with code `namespace_reaped`; `Unavailable`; `OutcomeUnknown`.
+pub(super) async fn revive_log(namespace: &Arc<Namespace>, record: u64) -> Result<()> {
+    let revived = maintain::commit_decided(namespace, |state, _| match state.life {
+        // Already restored, regardless of what happened since.
+        _ if state.restored_by() >= record => Ok(None),
+        Lifecycle::Reaped => Err(reaped(&namespace.name)),
+        Lifecycle::Dropped => Ok(Some(Entry::Undrop {
+            record: Some(record),
+        })),
+        Lifecycle::Live => Ok(None),
+    });
+    revived.await.map(drop)
+}
+
+fn exists(name: &NamespaceName) -> Error {
+    Error::new(
+        ErrorKind::Conflict,
+        Code::NamespaceExists,
+        format!("namespace `{name}` already exists"),
+    )
+    .with_fact(Fact::Namespace(name.to_string()))
+}
+
+fn reaped(name: &NamespaceName) -> Error {
+    Error::new(
+        ErrorKind::Gone,
+        Code::NamespaceReaped,
+        format!("the undelete period of namespace `{name}` is over: its documents are gone"),
+    )
+    .with_fact(Fact::Namespace(name.to_string()))
+}

@@ -1,0 +1,270 @@
+//! Name resolution: each name has a dense sequence of records that binds it to an incarnation, or to none.
+
+use bytes::Bytes;
+
+use crate::error::{Code, Error, ErrorKind, Fact, Result};
+use crate::format::corrupt;
+use crate::format::path::{self, NameKey};
+use crate::format::record::{self, Genesis, Hint, NameRecord};
+use crate::lsm::invariant;
+use crate::runtime::{FailPoint, failpoint};
+use crate::store::{Bucket, GetOutcome, ListEntry, Ownership, create_once, read_verified};
+use crate::types::{NamespaceId, NamespaceName};
+
+/// Keys per list request.
+const KEYS_PER_REQUEST: usize = 1_000;
+
+/// A page of namespace names.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct NamespacePage {
+    /// Names in order.
+    pub names: Vec<NamespaceName>,
+    /// The name after which the next page starts; `None` on the last page.
+    pub next_after: Option<NamespaceName>,
+}
+
+/// The result of resolving a name.
+#[derive(Debug)]
+pub(crate) enum NameBinding {
+    /// The name is unbound. Record `next` would bind it.
+    Nothing {
+        /// Number of the record to create.
+        next: u64,
+    },
+    /// The name is bound to an incarnation.
+    Live {
+        /// The incarnation's id.
+        id: NamespaceId,
+        /// Number of the binding record.
+        record: u64,
+        /// Whether an undelete wrote that record.
+        restores: bool,
+    },
+}
+
+/// Resolves a name: one LIST concurrent with the hint read, then a read of the newest record.
+///
+/// Errors: `Unavailable`; `Corrupted` if the records are not dense or not readable.
+pub(crate) async fn resolve(bucket: &dyn Bucket, name: &NamespaceName) -> Result<NameBinding> {
+    let (newest, hint) = look(bucket, name).await?;
+    means(bucket, name, newest, hint.map(|hint| hint.namespace)).await
+}
+
+/// Finds the number of a name's newest record, and its hint if that can be read. Errors: as `resolve`.
+pub(crate) async fn look(bucket: &dyn Bucket, name: &NamespaceName) -> Result<(u64, Option<Hint>)> {
+    let prefix = path::name_prefix(name);
+    let hint_key = path::name_hint(name);
+    let (listed, hint) = futures::join!(bucket.list(&prefix, None, None), bucket.get(&hint_key));
+    let listed = listed?;
+    // Without the slash, the prefix is compared with the folder's own name.
+    if !listed.is_empty()
+        && bucket.may_ignore_case()
+        && bucket
+            .list(prefix.trim_end_matches('/'), None, Some(1))
+            .await?
+            .is_empty()
+    {
+        let message = format!(
+            "namespace `{name}` differs only by letter case from another, live or deleted, and the store's file system ignores \
+             case: choose another name"
+        );
+        return Err(Error::new(
+            ErrorKind::Conflict,
+            Code::NamespaceCaseConflict,
+            message,
+        ));
+    }
+    let newest = newest_record(name, &listed)?;
+    // The hint is advisory, so ignore an unreadable one.
+    let hint = hint.ok().and_then(GetOutcome::found).and_then(|found| {
+        let hint: Hint = record::decode(&hint_key, &found.bytes).ok()?;
+        invariant::check(&hint.state, None).ok()?;
+        Some(hint)
+    });
+    Ok((newest, hint))
+}
+
+/// Resolves a name from its newest record. `hinted` is the incarnation in its hint. Errors: as `resolve`.
+pub(crate) async fn means(
+    bucket: &dyn Bucket,
+    name: &NamespaceName,
+    newest: u64,
+    hinted: Option<NamespaceId>,
+) -> Result<NameBinding> {
+    if newest.is_multiple_of(2) {
+        return Ok(NameBinding::Nothing { next: newest + 1 });
+    }
+    let key = path::name_record(name, newest);
+    let read = read_verified(
+        &key,
+        || bucket.get(&key),
+        |bytes| record::decode(&key, &bytes),
+    );
+    let found = read.await?.found().ok_or_else(|| {
+        Error::corrupted(format!("name record `{key}` was listed and is missing"))
+            .with_fact(Fact::Object(key.clone()))
+    })?;
+    match found {
+        NameRecord::Created { namespace: id } | NameRecord::Restored { namespace: id } => {
+            if hinted.is_some_and(|hinted| hinted != id) {
+                // Either the hint is from an earlier incarnation, or the record belongs to another name.
+                born_as(bucket, id, name, &key).await?;
+            }
+            Ok(NameBinding::Live {
+                id,
+                record: newest,
+                restores: matches!(found, NameRecord::Restored { .. }),
+            })
+        }
+        NameRecord::Dropped { .. } => Err(Error::corrupted(format!(
+            "name record `{key}` is odd: expected `created`, found `dropped`"
+        ))
+        .with_fact(Fact::Object(key.clone()))),
+    }
+}
+
+/// Checks that the incarnation in record `key` was created under `name`.
+async fn born_as(
+    bucket: &dyn Bucket,
+    id: NamespaceId,
+    name: &NamespaceName,
+    key: &str,
+) -> Result<()> {
+    let genesis = path::genesis(id);
+    let decode = |bytes: Bytes| record::decode::<Genesis>(&genesis, &bytes);
+    let read = read_verified(&genesis, || bucket.get(&genesis), decode);
+    match read.await?.found() {
+        Some(Genesis::Created { name: born }) if born != name.as_str() => {
+            Err(corrupt(key, "name", name, born))
+        }
+        // Without its birth record there is nothing to compare with.
+        Some(_) | None => Ok(()),
+    }
+}
+
+/// Returns the highest record number in a listing, or 0. Records are dense, so a gap is corruption.
+pub(crate) fn newest_record(name: &NamespaceName, listed: &[ListEntry]) -> Result<u64> {
+    let mut newest = 0;
+    for object in listed {
+        if let (_, NameKey::Record(k)) = path::parse_name_key(&object.key)? {
+            if k != newest + 1 {
+                return Err(Error::corrupted(format!(
+                    "records of name `{name}` have a gap: expected {}, found {k}",
+                    newest + 1
+                ))
+                .with_fact(Fact::Object(path::name_record(name, newest + 1))));
+            }
+            newest = k;
+        }
+    }
+    Ok(newest)
+}
+
+/// Returns the incarnation that record `k` drops. Errors: `Unavailable`; `Corrupted`.
+pub(crate) async fn dropped_by(
+    bucket: &dyn Bucket,
+    name: &NamespaceName,
+    k: u64,
+) -> Result<NamespaceId> {
+    let key = path::name_record(name, k);
+    let decode = |bytes: Bytes| record::decode::<NameRecord>(&key, &bytes);
+    let read = read_verified(&key, || bucket.get(&key), decode);
+    match read.await?.found() {
+        Some(NameRecord::Dropped { namespace }) => Ok(namespace),
+        found => Err(corrupt(
+            &key,
+            "record",
+            "`dropped`",
+            match found {
+                Some(_) => "`created`",
+                None => "none",
+            },
+        )),
+    }
+}
+
+/// Creates record `k` of a name. `Ours` means that the record took effect.
+pub(crate) async fn put_record(
+    bucket: &dyn Bucket,
+    name: &NamespaceName,
+    k: u64,
+    entry: NameRecord,
+) -> Result<Ownership> {
+    let bytes = Bytes::from(record::encode(&entry));
+    let key = path::name_record(name, k);
+    let creating = failpoint::reach(FailPoint::N1);
+    if creating.before().await.is_some() {
+        return Err(Error::unavailable("failpoint n1"));
+    }
+    let resolved = create_once(bucket, &key, bytes.clone()).await;
+    match creating.after().await {
+        // Simulate a lost response: the retry finds the first create.
+        Some(_) => create_once(bucket, &key, bytes).await,
+        None => resolved,
+    }
+}
+
+/// Overwrites a corrupt record.
+pub(crate) async fn put_back(bucket: &dyn Bucket, key: &str, entry: &NameRecord) -> Result<()> {
+    let bytes = Bytes::from(record::encode(entry));
+    Ok(bucket.put(key, bytes).await?)
+}
+
+/// Lists names whose newest record is odd, in order. Errors: `Unavailable`; `Corrupted` for a malformed key.
+pub(crate) async fn list(
+    bucket: &dyn Bucket,
+    prefix: &str,
+    after: Option<&NamespaceName>,
+    limit: usize,
+) -> Result<NamespacePage> {
+    let listed_prefix = format!("{}{prefix}", path::NAMES);
+    // Sorts after every record and the hint of that name.
+    let mut start_after = after.map(|name| format!("{}~~", path::name_prefix(name)));
+    let mut page = NamespacePage::default();
+    // The current name and its newest record so far. Its keys may span list requests.
+    let mut current: Option<(NamespaceName, u64)> = None;
+    loop {
+        let listed = bucket
+            .list(
+                &listed_prefix,
+                start_after.as_deref(),
+                Some(KEYS_PER_REQUEST),
+            )
+            .await?;
+        for object in &listed {
+            let (name, key) = path::parse_name_key(&object.key)?;
+            if current.as_ref().is_none_or(|(last, _)| *last != name) {
+                if page.close(current.take(), limit) {
+                    return Ok(page);
+                }
+                current = Some((name, 0));
+            }
+            if let (NameKey::Record(k), Some((_, newest))) = (key, current.as_mut()) {
+                *newest = k;
+            }
+        }
+        if listed.len() < KEYS_PER_REQUEST {
+            page.close(current, limit);
+            return Ok(page);
+        }
+        start_after = listed.last().map(|object| object.key.clone());
+    }
+}
+
+impl NamespacePage {
+    /// Adds a fully listed name if it is live. Returns `true` if the page is full and more names follow.
+    fn close(&mut self, name: Option<(NamespaceName, u64)>, limit: usize) -> bool {
+        let Some((name, newest)) = name else {
+            return false;
+        };
+        if newest % 2 == 0 {
+            return false;
+        }
+        if self.names.len() >= limit {
+            self.next_after = self.names.last().cloned();
+            return true;
+        }
+        self.names.push(name);
+        false
+    }
+}

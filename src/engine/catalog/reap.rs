@@ -1,0 +1,329 @@
+//! Reaping: removes the objects of dropped namespaces after the grace period.
+//!
+//! A `Reap` entry ends the log permanently. Only that state's manifest and the birth record remain. Without the manifest, a
+//! stalled writer would mistake the namespace for a new one. Reaping is idempotent and may run concurrently on any node.
+//! Markers under `dropped/` form the work queue.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use futures::stream::{self, StreamExt, TryStreamExt};
+
+use super::Catalog;
+use super::lifecycle::drop_unnamed;
+use super::name::{self, NameBinding};
+use crate::error::{Error, Fact, Result};
+use crate::format::record::{self, Genesis};
+use crate::format::{manifest as codec, path};
+use crate::lsm::state::Lifecycle;
+use crate::lsm::{Entry, State};
+use crate::maintain;
+use crate::namespace::{Namespace, Shared, is_purge, purged};
+use crate::store::{Ownership, StoreKind, create_once, read_verified};
+use crate::types::{NamespaceId, NamespaceName, Timestamp};
+
+/// Markers per list request.
+const MARKS_PER_REQUEST: usize = 1_000;
+/// Objects deleted at once.
+const REQUESTS_AT_ONCE: usize = 8;
+
+/// The result of a reaper pass.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct ReapReport {
+    /// Namespaces that had objects deleted.
+    pub namespaces: u64,
+    /// Objects deleted.
+    pub objects: u64,
+    /// Namespaces deferred because they are in their grace period or otherwise held.
+    pub waiting: u64,
+}
+
+/// The outcome of reaping one namespace.
+enum ReapOutcome {
+    /// There is nothing to do any more.
+    Nothing,
+    /// The namespace is live: the marker is from an earlier delete.
+    Alive(Arc<Namespace>),
+    /// This many objects were deleted. The next pass checks for late arrivals.
+    Deleted(u64),
+    /// The namespace cannot be removed yet.
+    Held,
+}
+
+impl Catalog {
+    /// Starts a background pass unless one is running.
+    pub(crate) fn reap_soon(self: &Arc<Self>) {
+        if !self.shared.options.gc.enabled
+            || self.shared.shutdown.is_triggered()
+            || self.reaping.swap(true, Ordering::AcqRel)
+        {
+            return;
+        }
+        let catalog = Arc::clone(self);
+        self.shared.tasks.spawn(async move {
+            let reaped = catalog.reap(false).await;
+            catalog.reaping.store(false, Ordering::Release);
+            if let Err(error) = reaped {
+                catalog.shared.metrics.gc.failures_total.inc();
+                tracing::warn!(error = %error.chain(), "reaper pass failed");
+            }
+        });
+    }
+
+    /// Runs one pass over the markers, oldest first. With `dry_run`, only counts.
+    pub(crate) async fn reap(&self, dry_run: bool) -> Result<ReapReport> {
+        let bucket = &self.shared.bucket;
+        let grace_ms = i64::try_from(self.shared.options.gc.undelete_grace_ms).unwrap_or(i64::MAX);
+        let mut reaped = ReapReport::default();
+        let mut after: Option<String> = None;
+        loop {
+            let listed = bucket.list(path::DROPPED, after.as_deref(), Some(MARKS_PER_REQUEST));
+            let listed = listed.await?;
+            if listed.is_empty() {
+                return Ok(reaped);
+            }
+            let now = self.shared.store_time_or_own().await?;
+            for object in &listed {
+                let (since, id) = match path::parse_dropped(&object.key) {
+                    Ok(mark) => mark,
+                    Err(error) => {
+                        tracing::warn!(error = %error.chain(), "skipping unrecognized object");
+                        continue;
+                    }
+                };
+                let is_over = now.0.saturating_sub(since.0) >= grace_ms || is_purge(since);
+                if !is_over || self.shared.shutdown.is_triggered() {
+                    reaped.waiting += 1;
+                    continue;
+                }
+                let left = match dry_run {
+                    true => self.remains(id).await,
+                    false => self.reap_one(id, since, now).await,
+                };
+                match left {
+                    Ok(ReapOutcome::Nothing) if dry_run => {}
+                    Ok(ReapOutcome::Nothing) => bucket.delete(&object.key).await?,
+                    Ok(ReapOutcome::Alive(namespace)) if !dry_run => {
+                        self.unmark(&namespace, &object.key, since).await?;
+                    }
+                    Ok(ReapOutcome::Alive(_)) => {}
+                    Ok(ReapOutcome::Deleted(objects)) => {
+                        reaped.namespaces += 1;
+                        reaped.objects += objects;
+                    }
+                    Ok(ReapOutcome::Held) => reaped.waiting += 1,
+                    Err(error) => {
+                        reaped.waiting += 1;
+                        self.shared.metrics.gc.failures_total.inc();
+                        self.shared.note_damage(&error);
+                        tracing::warn!(namespace_id = %id, error = %error.chain(), "dropped namespace was not removed");
+                    }
+                }
+            }
+            match listed.last() {
+                Some(last) if listed.len() == MARKS_PER_REQUEST => after = Some(last.key.clone()),
+                _ => return Ok(reaped),
+            }
+        }
+    }
+
+    async fn reap_one(
+        &self,
+        id: NamespaceId,
+        since: Timestamp,
+        now: Timestamp,
+    ) -> Result<ReapOutcome> {
+        let shared = &self.shared;
+        let Some(name) = born_as(shared, id).await? else {
+            return Ok(ReapOutcome::Nothing);
+        };
+        let namespace = self.open_incarnation(&name, id, 0).await?;
+        let mut state = Arc::clone(&namespace.view().state);
+        if state.life != Lifecycle::Reaped {
+            if let Some(left) = self.not_over(&name, &namespace, &state, since).await? {
+                return Ok(left);
+            }
+            // Any commit since the name was resolved, especially an undelete, defers the reap.
+            let reap = |newest: &State, _| Ok((newest.seq == state.seq).then_some(Entry::Reap));
+            if maintain::commit_decided(&namespace, reap).await?.is_none() {
+                return Ok(ReapOutcome::Held);
+            }
+            shared.metrics.gc.reaped_total.inc();
+            state = Arc::clone(&namespace.view().state);
+            if state.life != Lifecycle::Reaped {
+                return Ok(ReapOutcome::Held);
+            }
+        }
+        let tombstone = path::manifest(id, state.seq);
+        let bytes = Bytes::from(codec::encode(&state));
+        if let Ownership::Other(_) = create_once(&*shared.bucket, &tombstone, bytes).await? {
+            shared.metrics.wal.divergence_alarms_total.inc();
+            return Err(Error::corrupted(format!(
+                "object `{tombstone}` does not match the state replayed from the log"
+            ))
+            .with_fact(Fact::Object(tombstone)));
+        }
+        let mut deleted = 0;
+        for prefix in [
+            path::segment_prefix(id),
+            path::deletions_prefix(id),
+            path::manifest_prefix(id),
+            path::floor_prefix(id),
+            path::joined_prefix(id),
+            path::head(id),
+            path::quarantine_prefix(id),
+        ] {
+            deleted += delete_below(shared, &prefix, &tombstone).await?;
+        }
+        // Nodes with a fresh proof skip the anchor check, so the slots must stay occupied.
+        if shared.bucket.kind() == StoreKind::Http && !is_old(shared, &tombstone, now).await? {
+            return Ok(match deleted {
+                0 => ReapOutcome::Held,
+                _ => ReapOutcome::Deleted(deleted),
+            });
+        }
+        deleted += maintain::delete_blocks_below(shared, id, u64::MAX).await?;
+        let metrics = &shared.metrics.gc;
+        metrics.deleted_objects_total.inc_by(deleted);
+        Ok(match deleted {
+            0 => ReapOutcome::Nothing,
+            _ => {
+                tracing::info!(namespace = %name, namespace_id = %id, objects = deleted, "dropped namespace was removed");
+                ReapOutcome::Deleted(deleted)
+            }
+        })
+    }
+
+    /// Counts the objects that reaping a namespace would delete.
+    async fn remains(&self, id: NamespaceId) -> Result<ReapOutcome> {
+        let bucket = &*self.shared.bucket;
+        let Some(name) = born_as(&self.shared, id).await? else {
+            return Ok(ReapOutcome::Nothing);
+        };
+        if matches!(name::resolve(bucket, &name).await?, NameBinding::Live { id: live, .. } if live == id)
+        {
+            return Ok(ReapOutcome::Nothing);
+        }
+        let listed = bucket.list(&path::all_of(id), None, None).await?;
+        Ok(match listed.len() as u64 {
+            // The birth record and the final manifest.
+            0..=2 => ReapOutcome::Nothing,
+            n_objects => ReapOutcome::Deleted(n_objects - 1),
+        })
+    }
+
+    /// Returns the reason not to reap a marked namespace, or `None` to proceed.
+    async fn not_over(
+        &self,
+        name: &NamespaceName,
+        namespace: &Arc<Namespace>,
+        state: &State,
+        since: Timestamp,
+    ) -> Result<Option<ReapOutcome>> {
+        if state.life == Lifecycle::Live && state.restored.is_some() {
+            return Ok(Some(ReapOutcome::Alive(Arc::clone(namespace))));
+        }
+        if is_purge(since) && since != purged(state) {
+            // The marker predates an undelete.
+            return Ok(Some(ReapOutcome::Nothing));
+        }
+        if !state.pins.is_empty() {
+            return Ok(Some(ReapOutcome::Held));
+        }
+        let meaning = name::resolve(&*self.shared.bucket, name).await?;
+        let is_named = matches!(meaning, NameBinding::Live { id, .. } if id == namespace.id());
+        Ok(match (state.life, is_named) {
+            (Lifecycle::Live, true) => Some(ReapOutcome::Alive(Arc::clone(namespace))),
+            // No name will ever resolve to it, so drop it.
+            (Lifecycle::Live, false) => {
+                drop_unnamed(namespace, state).await?;
+                Some(ReapOutcome::Held)
+            }
+            // A delete or undelete stopped halfway. Opening the name completes it.
+            (_, true) => {
+                self.peek(name).await?;
+                Some(ReapOutcome::Held)
+            }
+            (_, false) if is_purge(since) => None,
+            // The marker may predate the undelete.
+            (_, false) if state.restored.is_some() => {
+                let now = self.shared.store_time_or_own().await?;
+                (!self.is_over(namespace.id(), now).await?).then_some(ReapOutcome::Held)
+            }
+            (_, false) => None,
+        })
+    }
+
+    /// Whether the grace period of the latest delete is over. Its marker exists, since it is written before the name is freed.
+    async fn is_over(&self, id: NamespaceId, now: Timestamp) -> Result<bool> {
+        let marks = marks(&self.shared).await?;
+        let of_it = marks
+            .into_iter()
+            .filter(|(since, of)| *of == id && !is_purge(*since));
+        let grace_ms = i64::try_from(self.shared.options.gc.undelete_grace_ms).unwrap_or(i64::MAX);
+        let newest = of_it.map(|(since, _)| since).max();
+        Ok(newest.is_some_and(|since| now.0.saturating_sub(since.0) >= grace_ms))
+    }
+
+    /// Deletes a live namespace's marker, unless the namespace was dropped again meanwhile.
+    async fn unmark(&self, namespace: &Arc<Namespace>, mark: &str, since: Timestamp) -> Result<()> {
+        self.shared.bucket.delete(mark).await?;
+        // A later delete may have written the same marker, since the clock has one-second resolution.
+        match namespace.refresh().await?.state.life {
+            Lifecycle::Live => Ok(()),
+            Lifecycle::Dropped | Lifecycle::Reaped => {
+                self.shared.mark_dropped(namespace.id(), Some(since)).await
+            }
+        }
+    }
+}
+
+/// Lists the markers of all dropped namespaces, skipping malformed keys.
+pub(super) async fn marks(shared: &Shared) -> Result<Vec<(Timestamp, NamespaceId)>> {
+    let mut marks = Vec::new();
+    let mut after: Option<String> = None;
+    loop {
+        let bucket = &shared.bucket;
+        let listed = bucket.list(path::DROPPED, after.as_deref(), Some(MARKS_PER_REQUEST));
+        let listed = listed.await?;
+        let parsed = listed.iter().map(|object| path::parse_dropped(&object.key));
+        marks.extend(parsed.filter_map(Result::ok));
+        match listed.last() {
+            Some(last) if listed.len() == MARKS_PER_REQUEST => after = Some(last.key.clone()),
+            _ => return Ok(marks),
+        }
+    }
+}
+
+/// Returns the name in an incarnation's birth record, or `None` if there is no record.
+pub(crate) async fn born_as(shared: &Shared, id: NamespaceId) -> Result<Option<NamespaceName>> {
+    let key = path::genesis(id);
+    let decode = |bytes: Bytes| record::decode::<Genesis>(&key, &bytes);
+    let read = read_verified(&key, || shared.bucket.get(&key), decode);
+    match read.await?.found() {
+        Some(Genesis::Created { name }) => NamespaceName::parse(&name).map(Some),
+        None => Ok(None),
+    }
+}
+
+/// Deletes all objects under `prefix` except `but`, and returns their count.
+async fn delete_below(shared: &Shared, prefix: &str, but: &str) -> Result<u64> {
+    let mut deleted = 0;
+    let mut listed = shared.bucket.list(prefix, None, None).await?;
+    listed.retain(|object| object.key != but);
+    let mut deletes = stream::iter(listed)
+        .map(|object| async move { shared.bucket.delete(&object.key).await })
+        .buffer_unordered(REQUESTS_AT_ONCE);
+    while deletes.try_next().await?.is_some() {
+        deleted += 1;
+    }
+    Ok(deleted)
+}
+
+/// Whether an object is older than any proof a node may trust, by the store's clock.
+async fn is_old(shared: &Shared, key: &str, now: Timestamp) -> Result<bool> {
+    let listed = shared.bucket.list(key, None, Some(1)).await?;
+    let written = listed.first().map_or(now, |object| object.last_modified);
+    Ok(now.0.saturating_sub(written.0) >= maintain::log_grace_ms(shared))
+}

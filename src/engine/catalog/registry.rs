@@ -1,0 +1,400 @@
+//! Open namespaces of this node: find, create on first write, close when idle or under memory pressure.
+
+use std::sync::{Arc, Weak};
+
+use bytes::Bytes;
+use futures::FutureExt;
+use tokio::sync::Mutex;
+use uuid::Uuid;
+
+use super::Catalog;
+use super::lifecycle::revive_log;
+use super::name::{self, NameBinding};
+use crate::error::{Code, Error, Result};
+use crate::format::record::{self, Genesis, Hint, NameRecord};
+use crate::format::{Effects, path, wal as codec};
+use crate::lsm::naming::{self, Step};
+use crate::lsm::{Entry, Rotation, State, Tail};
+use crate::maintain;
+use crate::namespace::{
+    FreshView, Log, Namespace, Shared, Speculation, TailAnchor, TailLoad, View, load_tail,
+    not_found, open_log, purged, while_proving,
+};
+use crate::store::{Ownership, StoreKind, create_once};
+use crate::telemetry::Span;
+use crate::types::{NamespaceId, NamespaceName};
+use crate::wal::{AppendStatus, Proof, Wal};
+
+/// Approximate size of the records that create a namespace.
+const RECORD_BYTES: usize = 4 << 10;
+/// Attempts per request when the name is concurrently rebound.
+const TRIES_MAX: u32 = 5;
+
+impl Catalog {
+    fn lock_of(&self, name: &NamespaceName) -> Arc<Mutex<()>> {
+        let mut opening = self.opening.lock();
+        opening.retain(|_, lock| lock.strong_count() > 0);
+        if let Some(lock) = opening.get(name).and_then(Weak::upgrade) {
+            return lock;
+        }
+        let lock = Arc::new(Mutex::new(()));
+        opening.insert(name.clone(), Arc::downgrade(&lock));
+        lock
+    }
+
+    /// The open handle of a name.
+    pub(crate) fn get(&self, name: &NamespaceName) -> Option<Arc<Namespace>> {
+        self.open.read().get(name).cloned()
+    }
+
+    /// Opens a name, or returns `None` if it is unbound. A cached handle may have been dropped on another node: the caller
+    /// sees that in its log and tells `retry`.
+    pub(crate) async fn find(&self, name: &NamespaceName) -> Result<Option<Arc<Namespace>>> {
+        let found = self.find_with::<()>(name, None).await?;
+        Ok(found.map(|found| found.namespace))
+    }
+
+    /// Like `find`, and records any damage. Errors: also `NotFound` if the name is unbound.
+    pub(crate) async fn require(&self, name: &NamespaceName) -> Result<Arc<Namespace>> {
+        let found = self.find(name).await;
+        self.shared.noted(found)?.ok_or_else(|| not_found(name))
+    }
+
+    /// Like `find`, but runs `work` speculatively while the namespace opens.
+    pub(crate) async fn find_with<T: Send>(
+        &self,
+        name: &NamespaceName,
+        work: Option<&dyn Speculation<T>>,
+    ) -> Result<Option<NamespaceLookup<T>>> {
+        if let Some(open) = self.get(name) {
+            open.touch();
+            return Ok(Some(NamespaceLookup::open(open)));
+        }
+        let _one_at_a_time = self.lock_of(name).lock_owned().await;
+        if let Some(open) = self.get(name) {
+            return Ok(Some(NamespaceLookup::open(open)));
+        }
+        Ok(
+            match Span::child("open")
+                .scope(self.resolve_live(name, work))
+                .await?
+            {
+                Ok(found) => {
+                    self.keep(Arc::clone(&found.namespace));
+                    Some(found)
+                }
+                Err(_next_record) => None,
+            },
+        )
+    }
+
+    /// Opens a name, or creates it empty.
+    pub(crate) async fn find_or_create(&self, name: &NamespaceName) -> Result<Arc<Namespace>> {
+        if let Some(open) = self.get(name) {
+            open.touch();
+            return Ok(open);
+        }
+        let _one_at_a_time = self.lock_of(name).lock_owned().await;
+        for _ in 0..TRIES_MAX {
+            if let Some(open) = self.get(name) {
+                return Ok(open);
+            }
+            match self.resolve_live::<()>(name, None).await? {
+                Ok(found) => return Ok(self.keep(found.namespace)),
+                Err(next_record) => {
+                    let created = self.create(name, next_record).boxed().await;
+                    self.shared.writable.note(&created, RECORD_BYTES);
+                    if let Some(created) = created? {
+                        return Ok(self.keep(created));
+                    }
+                }
+            }
+        }
+        Err(Error::unavailable(format!(
+            "namespace `{name}` was created and dropped {TRIES_MAX} times during this request"
+        )))
+    }
+
+    /// All open namespaces, in order of names.
+    pub(crate) fn all(&self) -> Vec<Arc<Namespace>> {
+        self.open.read().values().cloned().collect()
+    }
+
+    /// Returns the open handle of a name, or a temporary one. `None` if the name is unbound.
+    pub(crate) async fn peek(&self, name: &NamespaceName) -> Result<Option<Arc<Namespace>>> {
+        if let Some(open) = self.get(name) {
+            return Ok(Some(open));
+        }
+        let found = self.resolve_live::<()>(name, None).await?.ok();
+        Ok(found.map(|found| found.namespace))
+    }
+
+    /// Closes fully flushed namespaces unused for `idle_ms` and returns their count.
+    pub(crate) fn close_idle(&self, idle_ms: u64) -> u64 {
+        let now = self.shared.clock.monotonic_ms();
+        let mut open = self.open.write();
+        let before = open.len();
+        // A handle that only the registry holds is unused, and the lock keeps it so.
+        open.retain(|_, namespace| {
+            Arc::strong_count(namespace) > 1
+                || namespace.waits_since_ms().is_some()
+                || now.saturating_sub(namespace.used_at_ms()) < idle_ms
+        });
+        let closed = before - open.len();
+        let metrics = &self.shared.metrics;
+        metrics.namespace.open_namespaces.sub(closed as i64);
+        metrics.namespace.closed_total.inc_by(closed as u64);
+        closed as u64
+    }
+
+    /// Closes a handle whose incarnation was dropped.
+    pub(crate) fn forget(&self, namespace: &Arc<Namespace>) {
+        let mut open = self.open.write();
+        let same = open
+            .get(&namespace.name)
+            .is_some_and(|kept| Arc::ptr_eq(kept, namespace));
+        if same {
+            open.remove(&namespace.name);
+            self.shared.metrics.namespace.open_namespaces.dec();
+        }
+    }
+
+    fn keep(&self, namespace: Arc<Namespace>) -> Arc<Namespace> {
+        self.close_beyond_budget(&namespace.name);
+        let view = namespace.view();
+        maintain::start_upkeep(&namespace, &view);
+        let kept = Arc::clone(&namespace);
+        let before = self.open.write().insert(namespace.name.clone(), namespace);
+        if before.is_none() {
+            self.shared.metrics.namespace.open_namespaces.inc();
+        }
+        kept
+    }
+
+    /// Closes the least recently used idle namespaces until the node's tails fit their budget and there is
+    /// room for one more. Closing is free: nothing local is durable.
+    fn close_beyond_budget(&self, but: &NamespaceName) {
+        let mut open = self.open.write();
+        let mut total: u64 = open.values().map(|ns| ns.view().tail.memory_bytes).sum();
+        let options = &self.shared.options;
+        let fits = |total: u64, n_open: usize| {
+            total <= options.node_tail_bytes && n_open < options.open_namespaces_max
+        };
+        if fits(total, open.len()) {
+            return;
+        }
+        let mut idle: Vec<_> = open
+            .iter()
+            .filter(|(name, ns)| *name != but && Arc::strong_count(ns) == 1)
+            .map(|(name, ns)| (ns.used_at_ms(), name.clone()))
+            .collect();
+        idle.sort();
+        for (_, name) in idle {
+            if fits(total, open.len()) {
+                break;
+            }
+            if let Some(closed) = open.remove(&name) {
+                total = total.saturating_sub(closed.view().tail.memory_bytes);
+                let metrics = &self.shared.metrics.namespace;
+                metrics.open_namespaces.dec();
+                metrics.closed_total.inc();
+            }
+        }
+    }
+
+    /// Opens an incarnation in any lifecycle state, without registering it.
+    pub(crate) async fn open_incarnation(
+        &self,
+        name: &NamespaceName,
+        id: NamespaceId,
+        record: u64,
+    ) -> Result<Arc<Namespace>> {
+        let (shared, wal) = (Arc::clone(&self.shared), self.shared.wal(id));
+        let began_ms = shared.clock.monotonic_ms();
+        let log = open_log(&shared, &wal, None).boxed().await?;
+        let named = (name.clone(), record);
+        Ok(Namespace::new(shared, named, wal, log, began_ms))
+    }
+
+    /// Opens the incarnation a name resolves to. The inner `Err` is the number of the record that would create one.
+    async fn resolve_live<T: Send>(
+        &self,
+        name: &NamespaceName,
+        work: Option<&dyn Speculation<T>>,
+    ) -> Result<std::result::Result<NamespaceLookup<T>, u64>> {
+        let found = self.resolve(name, work).boxed().await;
+        self.shared.unreadable.note(name, &found);
+        found
+    }
+
+    async fn resolve<T: Send>(
+        &self,
+        name: &NamespaceName,
+        work: Option<&dyn Speculation<T>>,
+    ) -> Result<std::result::Result<NamespaceLookup<T>, u64>> {
+        let bucket = &*self.shared.bucket;
+        for _ in 0..TRIES_MAX {
+            let (newest, hint) = name::look(bucket, name).await?;
+            let hinted = hint.as_ref().map(|hint| hint.namespace);
+            let (meaning, recalled) = futures::join!(
+                name::means(bucket, name, newest, hinted),
+                self.recall((name, newest), hint, work.is_some())
+            );
+            let (id, record, restores) = match meaning? {
+                NameBinding::Nothing { next } => return Ok(Err(next)),
+                NameBinding::Live {
+                    id,
+                    record,
+                    restores,
+                } => (id, record, restores),
+            };
+            let proven = match recalled.filter(|(namespace, _)| namespace.id() == id) {
+                Some((namespace, below)) => prove(namespace, &below, work).await?,
+                None => None,
+            };
+            let found = match proven {
+                Some(found) => found,
+                None => {
+                    let opened = self.open_incarnation(name, id, record).await?;
+                    let view = opened.view();
+                    NamespaceLookup::opened(opened, view, None)
+                }
+            };
+            let state = Arc::clone(&found.namespace.view().state);
+            // Complete any interrupted delete or undelete, then resolve again.
+            match naming::next_step(record, restores, &state) {
+                Step::Serve => return Ok(Ok(found)),
+                Step::FreeName(next) => self.free_name(name, id, next, None).await?,
+                Step::Revive(record) => match revive_log(&found.namespace, record).await {
+                    Err(error) if error.code() != Code::NamespaceReaped => return Err(error),
+                    _ => {}
+                },
+            }
+        }
+        Err(Error::unavailable(format!(
+            "namespace `{name}` was created and dropped {TRIES_MAX} times during this request"
+        )))
+    }
+
+    /// Opens an incarnation from an unverified hint. Returns `None` if the hint is unusable.
+    async fn recall(
+        &self,
+        (name, record): (&NamespaceName, u64),
+        hint: Option<Hint>,
+        prefetch: bool,
+    ) -> Option<(Arc<Namespace>, TailAnchor)> {
+        let Hint { namespace, state } = hint?;
+        let (shared, wal) = (Arc::clone(&self.shared), self.shared.wal(namespace));
+        let ahead = async {
+            if prefetch && shared.bucket.kind() == StoreKind::Http {
+                shared.open_segments(&state).await;
+            }
+        };
+        let (recalled, ()) = futures::join!(load_tail(&wal, state.clone()), ahead);
+        match recalled {
+            // A time of 0 marks the view as never proven.
+            Ok(TailLoad::Is(log, below)) => {
+                let named = (name.clone(), record);
+                Some((Namespace::new(shared, named, wal, *log, 0), below))
+            }
+            Ok(TailLoad::Lacks(_)) | Err(_) => None,
+        }
+    }
+
+    /// Creates an incarnation, then the record that binds the name to it. Returns `None` if another node won the race. A
+    /// crash in between leaves an unnamed incarnation.
+    async fn create(&self, name: &NamespaceName, record: u64) -> Result<Option<Arc<Namespace>>> {
+        let bucket = &*self.shared.bucket;
+        let id = NamespaceId(Uuid::from_u128(self.shared.entropy.next_u128()));
+        let genesis = Genesis::Created {
+            name: name.to_string(),
+        };
+        let bytes = Bytes::from(record::encode(&genesis));
+        create_once(bucket, &path::genesis(id), bytes).await?;
+        let wal = self.shared.wal(id);
+        let began_ms = self.shared.clock.monotonic_ms();
+        let log = begin_log(&self.shared, &wal).await?;
+        let created = NameRecord::Created { namespace: id };
+        match name::put_record(bucket, name, record, created).await? {
+            Ownership::Ours => {
+                let (shared, named) = (Arc::clone(&self.shared), (name.clone(), record));
+                Ok(Some(Namespace::new(shared, named, wal, log, began_ms)))
+            }
+            Ownership::Other(_) => {
+                // No name will ever resolve to it. If this fails, an object or two leak.
+                let since = purged(&log.state);
+                self.shared.mark_dropped(id, Some(since)).await?;
+                Ok(None)
+            }
+        }
+    }
+}
+
+/// An open namespace, and the result already computed for the caller, if any.
+pub(crate) struct NamespaceLookup<T> {
+    pub(crate) namespace: Arc<Namespace>,
+    /// The newest view, if this call opened the namespace.
+    pub(crate) opened: Option<FreshView<T>>,
+}
+
+impl<T> NamespaceLookup<T> {
+    fn open(namespace: Arc<Namespace>) -> Self {
+        Self {
+            namespace,
+            opened: None,
+        }
+    }
+
+    fn opened(namespace: Arc<Namespace>, view: Arc<View>, early: Option<T>) -> Self {
+        Self {
+            namespace,
+            opened: Some(FreshView { view, early }),
+        }
+    }
+}
+
+/// Catches up a namespace opened from a hint while running `work` on it. `None` if the hint does not match the log.
+async fn prove<T: Send>(
+    namespace: Arc<Namespace>,
+    below: &TailAnchor,
+    work: Option<&dyn Speculation<T>>,
+) -> Result<Option<NamespaceLookup<T>>> {
+    let guess = namespace.view();
+    let newest = async { futures::try_join!(namespace.refresh(), below.hold(&namespace.wal)) };
+    let is_guess = |(view, holds): &(Arc<View>, bool)| *holds && view.seq == guess.seq;
+    let ((view, holds), early) = match work {
+        Some(work) => {
+            let early = work.speculate(&namespace, &guess);
+            while_proving(newest, is_guess, early).await?
+        }
+        None => (newest.await?, None),
+    };
+    Ok(holds.then(|| NamespaceLookup::opened(Arc::clone(&namespace), view, early.flatten())))
+}
+
+/// Writes the first slot of a new incarnation.
+async fn begin_log(shared: &Shared, wal: &Wal) -> Result<Log> {
+    let rotation = shared.options.rotation;
+    // The base state of an open without a manifest. The entry supplies the rest.
+    let mut state = State::initial(Rotation::default());
+    let mut proof = Proof::default();
+    let entry = Entry::Init {
+        created_at_ms: shared.clock.now().0,
+        rotation: (rotation != Rotation::default()).then_some(rotation),
+    };
+    let mut body = codec::Body::encode(&entry, &Effects::default())?;
+    match wal.append(&state, &mut body, &mut proof).await? {
+        AppendStatus::Committed(header) => {
+            state.apply(&header, &entry)?;
+            Ok(Log {
+                state: Arc::new(state),
+                tail: Tail::default(),
+                proof,
+            })
+        }
+        AppendStatus::Lost | AppendStatus::Reopen => Err(Error::internal(format!(
+            "the log of new namespace {} has another writer",
+            wal.id()
+        ))),
+    }
+}

@@ -1,0 +1,168 @@
+//! The calls through which the finder (`src/engine/background/`) discovers and flushes unflushed rows.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::Engine;
+use crate::catalog::Attempt;
+use crate::error::{Error, Result};
+use crate::lsm::state::Lifecycle;
+use crate::maintain;
+use crate::namespace::{DirtyNote, Namespace, waits_for};
+use crate::query::request::Consistency;
+use crate::types::{NamespaceId, NamespaceName, Timestamp, WalSeq};
+
+/// The in-memory flush status of an open namespace.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct OpenTail {
+    /// The namespace name.
+    pub name: NamespaceName,
+    /// The last flushed seq.
+    pub flushed: WalSeq,
+    /// Time this node first saw unflushed rows, in monotonic milliseconds. `None` if there are none.
+    pub waits_since_ms: Option<u64>,
+}
+
+/// The outcome of flushing a namespace for the finder.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum AttendOutcome {
+    /// There was nothing to flush, or no such namespace.
+    Nothing,
+    /// All of its rows are in segments.
+    Flushed,
+    /// The flush succeeded, but more rows arrived meanwhile.
+    FlushedInPart,
+    /// This node is already flushing the namespace, or is draining.
+    Busy,
+}
+
+/// A namespace in which a strong read found unflushed rows.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct UnflushedTail {
+    /// The incarnation.
+    pub namespace: NamespaceId,
+    /// The last flushed seq.
+    pub flushed: WalSeq,
+    /// Time of the newest entry, by its writer's clock.
+    pub written_at: Timestamp,
+}
+
+/// A guard that reports an attempt's outcome even if its task is dropped or panics, so that its capacity is released.
+struct CompletionGuard<F: FnOnce(Result<AttendOutcome>)>(Option<F>);
+
+impl<F: FnOnce(Result<AttendOutcome>)> CompletionGuard<F> {
+    fn tell(mut self, attended: Result<AttendOutcome>) {
+        if let Some(ended) = self.0.take() {
+            ended(attended);
+        }
+    }
+}
+
+impl<F: FnOnce(Result<AttendOutcome>)> Drop for CompletionGuard<F> {
+    fn drop(&mut self) {
+        if let Some(ended) = self.0.take() {
+            ended(Err(Error::internal(
+                "background flush task ended without a result",
+            )));
+        }
+    }
+}
+
+impl Engine {
+    /// Resolves when a commit adds a dirty note. Cancel safe.
+    pub async fn dirtied(&self) {
+        self.shared.dirty.added().await;
+    }
+
+    /// Takes the notes made since the last call.
+    pub fn take_dirty_notes(&self) -> BTreeMap<NamespaceId, DirtyNote> {
+        self.shared.dirty.take()
+    }
+
+    /// All open namespaces, from memory.
+    pub fn open_tails(&self) -> BTreeMap<NamespaceId, OpenTail> {
+        let open = self.catalog.all();
+        let tail = |namespace: &Arc<Namespace>| OpenTail {
+            name: namespace.name.clone(),
+            flushed: namespace.view().state.flushed_seq,
+            waits_since_ms: namespace.waits_since_ms(),
+        };
+        open.iter()
+            .map(|namespace| (namespace.id(), tail(namespace)))
+            .collect()
+    }
+
+    /// Closes fully flushed namespaces unused for `idle_ms` and returns their count. Reopening costs a few requests:
+    /// nothing local is durable.
+    pub fn close_idle(&self, idle_ms: u64) -> u64 {
+        self.shared.past.expire(self.shared.clock.monotonic_ms());
+        self.catalog.close_idle(idle_ms)
+    }
+
+    /// Flushes one incarnation if it has unflushed rows and passes the outcome to `ended`. Runs on an engine task, which
+    /// `finish` waits for.
+    pub fn attend(
+        &self,
+        name: NamespaceName,
+        id: NamespaceId,
+        ended: impl FnOnce(Result<AttendOutcome>) + Send + 'static,
+    ) {
+        let engine = self.clone();
+        let ended = CompletionGuard(Some(ended));
+        self.shared.tasks.spawn(async move {
+            let attempt = || engine.try_attend(&name, id);
+            ended.tell(engine.catalog.retry(&name, attempt).await);
+        });
+    }
+
+    async fn try_attend(
+        &self,
+        name: &NamespaceName,
+        id: NamespaceId,
+    ) -> Result<Attempt<AttendOutcome>> {
+        if !self.ready() {
+            return Ok(Attempt::Done(AttendOutcome::Busy));
+        }
+        let Some(namespace) = self.catalog.find(name).await? else {
+            return Ok(Attempt::Done(AttendOutcome::Nothing));
+        };
+        // Read strongly: another node may have flushed or dropped the cached incarnation.
+        let view = namespace.view_at(Consistency::Strong).await?;
+        if view.state.life != Lifecycle::Live {
+            return Ok(Attempt::Dropped(namespace));
+        }
+        maintain::start_upkeep(&namespace, &view);
+        if namespace.id() != id || waits_for(&view).is_none() {
+            return Ok(Attempt::Done(AttendOutcome::Nothing));
+        }
+        if !maintain::flush_unless_running(&namespace).await? {
+            return Ok(Attempt::Done(AttendOutcome::Busy));
+        }
+        self.shared.metrics.finder.flushes_total.inc();
+        Ok(Attempt::Done(match waits_for(&namespace.view()) {
+            None => AttendOutcome::Flushed,
+            Some(_) => AttendOutcome::FlushedInPart,
+        }))
+    }
+
+    /// Checks for unflushed rows with a strong read, and cleans up the log if there are none. Also schedules index builds
+    /// and garbage collection. A closed namespace is not kept open.
+    ///
+    /// Errors: `Unavailable`; `Corrupted`. Cancel safe.
+    pub async fn find_unflushed(&self, name: &NamespaceName) -> Result<Option<UnflushedTail>> {
+        let Some(namespace) = self.catalog.peek(name).await? else {
+            return Ok(None);
+        };
+        let view = namespace.view_at(Consistency::Strong).await?;
+        maintain::start_upkeep(&namespace, &view);
+        if view.state.life == Lifecycle::Live && waits_for(&view).is_none() {
+            maintain::clean_rest(&namespace, &view.state).await?;
+        }
+        maintain::collect_soon(&namespace);
+        Ok(waits_for(&view).map(|flushed| UnflushedTail {
+            namespace: namespace.id(),
+            flushed,
+            written_at: view.state.written_at,
+        }))
+    }
+}

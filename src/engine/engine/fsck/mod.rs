@@ -1,0 +1,26 @@
+//! Verification and repair of a store.
+
+#[cfg(test)]
+mod tests;
+
+use super::Engine;
+use crate::error::Result;
+use crate::repair::fsck;
+use crate::types::NamespaceName;
+
+pub use crate::repair::fsck::{CheckReport, Finding, QuarantineStatus, Repair, check};
+
+/// Runs `check`, repairs what it can, and checks again if anything changed.
+///
+/// `engine` commits the repairs and must run no background work. Returns the summary of the last check. With `accept_loss`,
+/// unreadable log slots are discarded. Errors: as `check`; failed repairs are reported to `told`. Cancel safe: completed
+/// repairs persist.
+pub async fn check_and_repair(
+    engine: &Engine,
+    only: Option<&NamespaceName>,
+    accept_loss: bool,
+    tell: &mut (dyn FnMut(&Finding) + Send),
+    told: &mut (dyn FnMut(&Repair) + Send),
+) -> Result<CheckReport> {
+    fsck::check_and_repair(&engine.catalog, only, accept_loss, tell, told).await
+}

@@ -1,0 +1,40 @@
+//! The health check and usage figures of a node.
+
+use super::Engine;
+use super::describe::Health;
+use crate::format::path;
+use crate::telemetry::metrics::usage::Usage;
+
+impl Engine {
+    /// Lists the usage of all open namespaces, as this node last saw them.
+    pub fn usage(&self) -> Vec<Usage> {
+        let now_ms = self.shared.clock.monotonic_ms();
+        self.catalog
+            .all()
+            .iter()
+            .filter_map(|namespace| namespace.usage(now_ms))
+            .collect()
+    }
+
+    /// Reports this node's health. Costs one store read, plus a write if the latest write failed.
+    pub async fn health(&self) -> Health {
+        let asked = self.shared.bucket.get(path::STORE).await;
+        let write_error = self.shared.writable.fault(&self.shared).await;
+        let gauges = &self.shared.metrics.namespace;
+        let wal = &self.shared.metrics.wal;
+        Health {
+            store_ok: asked.is_ok(),
+            store_error: asked.err().map(|error| error.to_string()),
+            store_write_error: write_error,
+            store_url: self.shared.bucket.url().to_owned(),
+            namespaces_open: gauges.open_namespaces.get().max(0) as u64,
+            tail_rows: gauges.tail_rows.get().max(0) as u64,
+            tail_bytes: gauges.tail_bytes.get().max(0) as u64,
+            anchor_failures: wal.anchor_failures_total.get(),
+            unknown_outcomes: wal.unknown_outcomes_total.get(),
+            divergence_alarms: wal.divergence_alarms_total.get(),
+            quarantined_objects: self.shared.quarantine.objects(),
+            unreadable_namespaces: self.shared.unreadable.all(),
+        }
+    }
+}

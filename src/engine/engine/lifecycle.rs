@@ -1,0 +1,81 @@
+//! Calls that delete, restore and reap namespaces.
+
+use std::sync::Arc;
+
+use futures::FutureExt;
+
+use super::Engine;
+use crate::catalog::{Attempt, ReapReport};
+use crate::error::{ErrorKind, Result};
+use crate::repair;
+use crate::types::NamespaceName;
+
+impl Engine {
+    /// Drops a namespace, hiding it on every node immediately. It can be undeleted within the grace period.
+    ///
+    /// Errors: `NotFound`, `Unavailable`, `OutcomeUnknown`. Cancel safe: it may still be dropped.
+    pub async fn delete(&self, name: &NamespaceName) -> Result<()> {
+        self.end(name, false).await
+    }
+
+    /// Deletes permanently, without the undelete period. Objects are removed as soon as no node can rely on them. Errors
+    /// and cancel safety: as `delete`.
+    pub async fn purge(&self, name: &NamespaceName) -> Result<()> {
+        self.end(name, true).await
+    }
+
+    async fn end(&self, name: &NamespaceName, purge: bool) -> Result<()> {
+        let attempt = || async {
+            let dropped = match self.catalog.require(name).await {
+                Ok(namespace) => {
+                    // Cancellation must not leave the name half dropped.
+                    let (catalog, handle) = (Arc::clone(&self.catalog), Arc::clone(&namespace));
+                    let dropping = async move { catalog.drop_namespace(&handle, purge).await };
+                    Attempt::of(namespace, self.shared.run_detached(dropping).await)
+                }
+                Err(error) => Err(error),
+            };
+            match dropped {
+                // The documents are being discarded anyway.
+                Err(error) if error.kind() == ErrorKind::Corrupted => {
+                    repair::for_delete(&self.catalog, name, error)
+                        .boxed()
+                        .await?;
+                    Ok(Attempt::Again)
+                }
+                dropped => dropped,
+            }
+        };
+        self.catalog.retry(name, attempt).await
+    }
+
+    /// Restores the namespace most recently dropped under `name`.
+    ///
+    /// Errors: `NotFound` if there was none; `Conflict` with code `namespace_exists` if the name is in use; `Gone` with
+    /// code `namespace_reaped` after the grace period; `Unavailable`; `OutcomeUnknown`. Cancel safe: it may still be
+    /// restored.
+    pub async fn undelete(&self, name: &NamespaceName) -> Result<()> {
+        let (catalog, name) = (Arc::clone(&self.catalog), name.clone());
+        let restoring = async move { catalog.retry(&name, || catalog.try_undelete(&name)).await };
+        self.shared.run_detached(restoring).await
+    }
+
+    /// Starts a background pass unless one is running. Costs one LIST if nothing was dropped.
+    pub fn reap_soon(&self) {
+        self.catalog.reap_soon();
+    }
+
+    /// Removes namespaces whose grace period is over, oldest first.
+    ///
+    /// With `dry_run`, only counts. Failed removals are logged and left for the next pass. Errors: `Unavailable` if the
+    /// markers cannot be listed. Cancel safe.
+    pub async fn reap(&self, dry_run: bool) -> Result<ReapReport> {
+        self.catalog.reap(dry_run).await
+    }
+
+    /// Marks strays for the next `reap`, or with `dry_run` only counts them. Errors: `Unavailable`; `Corrupted` naming an
+    /// object that cannot be read. Cancel safe.
+    pub async fn mark_strays(&self, dry_run: bool) -> Result<u64> {
+        self.catalog.mark_strays(dry_run).await
+    }
+}

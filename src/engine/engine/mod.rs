@@ -1,0 +1,138 @@
+//! The engine: the public calls of one node.
+//!
+//! Owns: admission, retries and metrics around each call. Must not know: HTTP, JSON, status codes. Read `requests.rs` first.
+
+mod admin;
+mod bulk;
+pub mod describe;
+mod finder;
+pub mod fsck;
+mod health;
+mod lifecycle;
+mod operations;
+mod requests;
+mod stats;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use self::describe::Description;
+use self::operations::Operations;
+use crate::catalog::{Attempt, Catalog, NamespacePage, name};
+use crate::error::Result;
+use crate::maintain;
+use crate::namespace::Shared;
+use crate::read;
+use crate::types::document::{SchemaSpec, WriteBatch};
+use crate::types::settings::SettingsChange;
+use crate::types::{NamespaceName, NamespaceSchema, WalSeq};
+use crate::write;
+
+pub use self::bulk::BulkLoad;
+pub use self::finder::{AttendOutcome, OpenTail, UnflushedTail};
+pub use self::operations::{Operation, OperationOutcome};
+pub use crate::catalog::ReapReport;
+pub use crate::maintain::{CompactionReport, FlushOutcome, GcReport};
+pub use crate::namespace::{
+    Compaction, DirtyNote, EngineOptions, GarbageCollection, IdempotencyKey, RecentMerges,
+    WarmProgress, World, WriteLimits,
+};
+pub use crate::write::bind;
+
+/// The engine of one node. Cheap to clone.
+#[derive(Debug, Clone)]
+pub struct Engine {
+    shared: Arc<Shared>,
+    catalog: Arc<Catalog>,
+    operations: Arc<Operations>,
+}
+
+impl Engine {
+    /// Creates an engine. Makes no store requests.
+    pub fn new(world: World, options: EngineOptions) -> Self {
+        let shared = Arc::new(Shared::new(world, options));
+        Self {
+            catalog: Arc::new(Catalog::new(Arc::clone(&shared))),
+            operations: Arc::default(),
+            shared,
+        }
+    }
+
+    /// Describes a namespace, strongly consistent. Errors: `NotFound`, `Unavailable`. Cancel safe.
+    pub async fn describe(&self, name: &NamespaceName) -> Result<Description> {
+        let attempt = || async {
+            let namespace = self.catalog.require(name).await?;
+            let counted = read::count_rows(&namespace).await;
+            let counted = counted.inspect_err(|error| maintain::consider_repair(&namespace, error));
+            Attempt::of(namespace, self.shared.noted(counted))
+        };
+        let (view, rows, bytes) = self.catalog.retry(name, attempt).await?;
+        Ok(Description {
+            schema: Arc::clone(&view.schema),
+            rows: view.tail.live_rows + rows,
+            bytes: view.tail.live_bytes + bytes,
+            unindexed_rows: view.tail.live_rows,
+            unindexed_bytes: view.tail.live_bytes,
+            created_at: view.state.created_at,
+            last_write_at: view.state.written_at,
+            settings: view.state.settings(),
+            seq: view.seq,
+        })
+    }
+
+    /// Updates only the schema and returns it in full. Errors: as `write`, and `NotFound`.
+    pub async fn update_schema(
+        &self,
+        name: &NamespaceName,
+        spec: SchemaSpec,
+    ) -> Result<Arc<NamespaceSchema>> {
+        let batch = WriteBatch {
+            schema: Some(spec),
+            ..WriteBatch::default()
+        };
+        self.write(name, batch, None).await?;
+        Ok(self.describe(name).await?.schema)
+    }
+
+    /// Changes settings and returns the seq at which they take effect. Every write acknowledged at a later seq was
+    /// evaluated under them.
+    ///
+    /// Errors: `NotFound`, `Unavailable`, `OutcomeUnknown`. Cancel safe: the change may still happen.
+    pub async fn configure(&self, name: &NamespaceName, change: SettingsChange) -> Result<WalSeq> {
+        let attempt = || async {
+            let namespace = self.catalog.require(name).await?;
+            let handle = Arc::clone(&namespace);
+            let configuring = async move { write::configure(&handle, change).await };
+            Attempt::of(namespace, self.shared.run_detached(configuring).await)
+        };
+        self.catalog.retry(name, attempt).await
+    }
+
+    /// Lists live namespaces in order, `limit` of them after `after`. Errors: `Unavailable`. Cancel safe.
+    pub async fn list(
+        &self,
+        prefix: &str,
+        after: Option<&NamespaceName>,
+        limit: usize,
+    ) -> Result<NamespacePage> {
+        let page = name::list(&*self.shared.bucket, prefix, after, limit).await;
+        self.shared.noted(page)
+    }
+
+    /// Whether the engine accepts requests. False while draining.
+    pub fn ready(&self) -> bool {
+        !self.shared.shutdown.is_triggered()
+    }
+
+    /// Sets `ready` to false, so that load balancers stop sending requests.
+    pub fn drain(&self) {
+        self.shared.shutdown.trigger();
+    }
+
+    /// Drains, then waits for in-flight commits and background work. Call it after the API layers have stopped.
+    pub async fn finish(&self) {
+        self.drain();
+        self.shared.tasks.join_all().await;
+    }
+}

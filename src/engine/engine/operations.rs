@@ -1,0 +1,212 @@
+//! Long-running operations that a client can start and poll.
+//!
+//! Only the node running an operation tracks it, until a while after it ends. Its effects are in the log, so a crash loses
+//! the result but not the work.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use futures::FutureExt;
+use futures::future::{BoxFuture, Shared};
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
+
+use super::Engine;
+use crate::error::{Code, Error, ErrorKind, Result};
+use crate::maintain::{self, CompactionReport};
+use crate::types::{NamespaceName, Timestamp};
+
+/// Operations tracked per node. Beyond this, the oldest finished ones are evicted.
+const REMEMBERED_MAX: usize = 256;
+
+/// The outcome and end time of an operation.
+#[derive(Debug)]
+pub struct OperationOutcome {
+    /// End time, by this node's clock.
+    pub at: Timestamp,
+    /// The result. Errors: those of the work; `OutcomeUnknown` if it did not finish.
+    pub outcome: Result<CompactionReport>,
+}
+
+/// A manually requested merge.
+#[derive(Debug)]
+pub struct Operation {
+    id: u128,
+    namespace: NamespaceName,
+    /// Start time, by this node's clock.
+    pub began_at: Timestamp,
+    ended: Shared<BoxFuture<'static, Arc<OperationOutcome>>>,
+}
+
+impl Operation {
+    /// The operation's id as 32 hexadecimal digits.
+    pub fn token(&self) -> String {
+        format!("{:032x}", self.id)
+    }
+
+    /// Waits until the operation succeeds or fails. Cancel safe.
+    pub async fn ended(&self) -> Arc<OperationOutcome> {
+        self.ended.clone().await
+    }
+
+    /// Returns the outcome without waiting, if there is one.
+    pub fn has_ended(&self) -> Option<Arc<OperationOutcome>> {
+        self.ended.clone().now_or_never()
+    }
+}
+
+/// The sender of an operation's outcome.
+type OutcomeSender = oneshot::Sender<OperationOutcome>;
+
+/// The operations that this node tracks, oldest first.
+#[derive(Debug, Default)]
+pub(super) struct Operations(Mutex<VecDeque<Arc<Operation>>>);
+
+impl Operations {
+    /// Registers an operation. Errors: `Unavailable` if too many are running.
+    fn begin(
+        &self,
+        namespace: &NamespaceName,
+        id: u128,
+        began_at: Timestamp,
+    ) -> Result<(Arc<Operation>, OutcomeSender)> {
+        let mut known = self.0.lock();
+        if known.len() >= REMEMBERED_MAX {
+            let mut ended = known.iter();
+            let Some(oldest) = ended.position(|operation| operation.has_ended().is_some()) else {
+                return Err(Error::unavailable(format!(
+                    "{REMEMBERED_MAX} operations are already running on this node"
+                ))
+                .with_retry_after_ms(5_000));
+            };
+            known.remove(oldest);
+        }
+        let (sender, told) = oneshot::channel();
+        let ended = told.map(move |told| {
+            Arc::new(told.unwrap_or_else(|_| OperationOutcome {
+                at: began_at,
+                outcome: Err(Error::outcome_unknown("the task ended without a result")),
+            }))
+        });
+        let operation = Arc::new(Operation {
+            id,
+            namespace: namespace.clone(),
+            began_at,
+            ended: ended.boxed().shared(),
+        });
+        known.push_back(Arc::clone(&operation));
+        Ok((operation, sender))
+    }
+
+    fn find(&self, namespace: &NamespaceName, token: &str) -> Option<Arc<Operation>> {
+        let known = self.0.lock();
+        let found = known
+            .iter()
+            .find(|operation| operation.namespace == *namespace && operation.token() == token);
+        found.map(Arc::clone)
+    }
+}
+
+impl Engine {
+    /// Merges segments, removes deleted rows and waits for completion. With `if_needed`, runs only due merges; otherwise
+    /// fully compacts all writes acknowledged before this call.
+    ///
+    /// Errors: `NotFound`, `Unavailable`, `OutcomeUnknown`; `Corrupted` naming the object; no documents are lost. Cancel
+    /// safe: a started merge continues.
+    pub async fn compact(&self, name: &NamespaceName, if_needed: bool) -> Result<CompactionReport> {
+        let operation = self.begin_compaction(name, if_needed).await?;
+        match &operation.ended().await.outcome {
+            Ok(compacted) => Ok(compacted.clone()),
+            Err(error) => Err(error.duplicate()),
+        }
+    }
+
+    /// Like `compact`, but returns once the namespace is open. Errors: `NotFound`, `Unavailable`.
+    pub async fn begin_compaction(
+        &self,
+        name: &NamespaceName,
+        if_needed: bool,
+    ) -> Result<Arc<Operation>> {
+        let namespace = self.catalog.require(name).await?;
+        let shared = Arc::clone(&self.shared);
+        let id = shared.entropy.next_u128();
+        let (operation, sender) = self.operations.begin(name, id, shared.clock.now())?;
+        self.shared.tasks.spawn(async move {
+            let outcome = shared.noted(maintain::compact(&namespace, if_needed).await);
+            let at = shared.clock.now();
+            // The receiver may have been dropped.
+            let _ = sender.send(OperationOutcome { at, outcome });
+        });
+        Ok(operation)
+    }
+
+    /// Finds an operation that this node started on a namespace. Errors: `NotFound`, also after eviction.
+    pub fn operation(&self, name: &NamespaceName, token: &str) -> Result<Arc<Operation>> {
+        self.operations.find(name, token).ok_or_else(|| {
+            Error::new(
+                ErrorKind::NotFound,
+                Code::OperationNotFound,
+                format!("this node has no operation `{token}` on namespace `{name}`"),
+            )
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn name(text: &str) -> NamespaceName {
+        NamespaceName::parse(text).expect("a legal name")
+    }
+
+    fn begin(operations: &Operations, id: u128) -> Result<(Arc<Operation>, OutcomeSender)> {
+        operations.begin(&name("books"), id, Timestamp(5))
+    }
+
+    #[tokio::test]
+    async fn operation_is_known_by_name_and_token_and_tells_its_outcome_as_often_as_asked() {
+        let operations = Operations::default();
+        let (operation, sender) = begin(&operations, 7).expect("room");
+        let token = operation.token();
+        assert!(operations.find(&name("films"), &token).is_none());
+        assert!(operations.find(&name("books"), "7").is_none());
+        let found = operations.find(&name("books"), &token).expect("known");
+        assert!(found.has_ended().is_none());
+        let ended = OperationOutcome {
+            at: Timestamp(9),
+            outcome: Err(Error::unavailable("claimed")),
+        };
+        sender.send(ended).expect("somebody listens");
+        for _ in 0..2 {
+            let ended = found.has_ended().expect("it was told");
+            assert_eq!(ended.at, Timestamp(9));
+            let error = ended.outcome.as_ref().expect_err("it failed");
+            assert_eq!(error.message(), "claimed");
+        }
+    }
+
+    #[tokio::test]
+    async fn operation_that_never_answers_has_ended_with_an_unknown_outcome() {
+        let (operation, sender) = begin(&Operations::default(), 7).expect("room");
+        drop(sender);
+        let ended = operation.ended().await;
+        let error = ended.outcome.as_ref().expect_err("nobody answers");
+        assert_eq!(error.code(), Code::OutcomeUnknown);
+    }
+
+    #[test]
+    fn operations_that_run_are_never_forgotten_and_the_oldest_that_ended_goes_first() {
+        let operations = Operations::default();
+        let mut running: Vec<_> = (0..REMEMBERED_MAX as u128)
+            .map(|id| begin(&operations, id).expect("room"))
+            .collect();
+        let refused = begin(&operations, 999).expect_err("full");
+        assert_eq!(refused.code(), Code::Unavailable);
+        drop(running.split_off(10));
+        let (_kept, _sender) = begin(&operations, 999).expect("room again");
+        let knows = |id: u128| operations.find(&name("books"), &format!("{id:032x}"));
+        assert!(knows(9).is_some() && knows(10).is_none() && knows(11).is_some());
+        assert!(knows(999).is_some());
+    }
+}

@@ -1,0 +1,142 @@
+//! Entry points for writes and queries. Each finds the namespace, retries if the name was rebound, and records metrics.
+
+use std::sync::Arc;
+
+use super::Engine;
+use crate::catalog::Attempt;
+use crate::error::Result;
+use crate::maintain;
+use crate::namespace::{IdempotencyKey, Namespace, WriteRequest, not_found};
+use crate::query::reply::{Coverage, QueryResponse, Reply};
+use crate::query::request::{Query, QueryRequest};
+use crate::read::QueryRunner;
+use crate::store::count::RequestCounter;
+use crate::telemetry::Span;
+use crate::telemetry::metrics::usage::{Requests, Tally};
+use crate::types::document::{WriteBatch, WriteOutcome};
+use crate::types::{NamespaceName, NamespaceSchema};
+use crate::write::{self, bind};
+
+impl Engine {
+    /// Writes a batch. Resolves once it is durable and visible to every strong read.
+    ///
+    /// By default the first write with documents creates the namespace. Errors: `InvalidRequest` (nothing changed),
+    /// `NotFound` for a write without documents to a missing namespace, `QuotaExceeded`, `Unavailable` (nothing changed),
+    /// `OutcomeUnknown`. Cancel safe: the write may still happen.
+    pub async fn write(
+        &self,
+        name: &NamespaceName,
+        mut batch: WriteBatch,
+        key: Option<IdempotencyKey>,
+    ) -> Result<WriteOutcome> {
+        let began_us = self.shared.clock.monotonic_us();
+        batch.author = batch.author.filter(|_| self.shared.options.names_authors());
+        let request = WriteRequest {
+            batch: Arc::new(batch),
+            key,
+        };
+        let attempt = || async {
+            let namespace = match self.catalog.find(name).await? {
+                Some(open) => open,
+                None => self.create_for(name, &request.batch).await?,
+            };
+            let written = write::write(&namespace, request.clone()).await;
+            let written = written.inspect_err(|error| maintain::consider_repair(&namespace, error));
+            Attempt::of(namespace, written)
+        };
+        let written = self.catalog.retry(name, attempt).await;
+        let seconds = self.shared.clock.seconds_since(began_us);
+        if let Ok(outcome) = &written {
+            self.shared.metrics.write.observe(outcome, seconds);
+        }
+        self.tally(
+            name,
+            |requests| &mut requests.writes,
+            seconds,
+            written.is_err(),
+        );
+        self.shared.noted(written)
+    }
+
+    /// Creates the namespace for its first write, if the write says so, or by default if it has documents.
+    async fn create_for(&self, name: &NamespaceName, batch: &WriteBatch) -> Result<Arc<Namespace>> {
+        if !batch.create_namespace.unwrap_or(!batch.upserts.is_empty()) {
+            return Err(not_found(name));
+        }
+        // An invalid write must not create the namespace.
+        bind::bind(&NamespaceSchema::default(), batch)?;
+        self.catalog.find_or_create(name).await
+    }
+
+    /// Runs all subqueries of a request against one state.
+    ///
+    /// Errors: `NotFound`, `InvalidRequest`, `Unavailable`, `Corrupted`. Cancel safe.
+    pub async fn query(
+        &self,
+        name: &NamespaceName,
+        request: &QueryRequest,
+    ) -> Result<QueryResponse> {
+        let began_us = self.shared.clock.monotonic_us();
+        let runner = QueryRunner {
+            request,
+            report: maintain::on_read,
+        };
+        let attempt = || async {
+            let found = self.catalog.find_with(name, Some(&runner)).await;
+            let found = self.shared.noted(found)?.ok_or_else(|| not_found(name))?;
+            let response = runner.run(&found.namespace, found.opened).await;
+            Attempt::of(found.namespace, self.shared.noted(response))
+        };
+        let response = async {
+            let _permit = Span::child("admission")
+                .scope(self.shared.admission.turn(name))
+                .await?;
+            // Include the cost of opening the namespace.
+            let counter = RequestCounter::default();
+            let mut response = counter.scope(self.catalog.retry(name, attempt)).await?;
+            record_costs(&mut response.coverage, &counter);
+            Ok(response)
+        }
+        .await;
+        let seconds = self.shared.clock.seconds_since(began_us);
+        self.shared.metrics.query.observe_request(seconds);
+        self.tally(
+            name,
+            |requests| &mut requests.queries,
+            seconds,
+            response.is_err(),
+        );
+        response
+    }
+
+    /// Runs a single query. Errors and cancel safety: as `query`.
+    pub async fn query_one(&self, name: &NamespaceName, query: Query) -> Result<Reply> {
+        self.query(name, &QueryRequest::from(query))
+            .await
+            .map(Reply::from)
+    }
+
+    /// Adds a request to its namespace's tally, if per-namespace metrics are enabled.
+    fn tally(
+        &self,
+        name: &NamespaceName,
+        kind: fn(&mut Requests) -> &mut Tally,
+        seconds: f64,
+        is_error: bool,
+    ) {
+        if self.shared.options.per_namespace_metrics
+            && let Some(namespace) = self.catalog.get(name)
+        {
+            namespace.tally(kind, seconds, is_error);
+        }
+    }
+}
+
+fn record_costs(coverage: &mut Coverage, counter: &RequestCounter) {
+    let store = counter.snapshot();
+    coverage.round_trips = store.waves;
+    coverage.store_gets = store.requests();
+    coverage.store_bytes = store.read_bytes;
+    coverage.disk_bytes = store.disk_bytes;
+    coverage.memory_bytes = store.memory_bytes;
+}

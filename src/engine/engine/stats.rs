@@ -1,0 +1,102 @@
+//! Storage statistics of a namespace, for operators.
+
+use super::Engine;
+use super::describe::{SegmentStats, Stats};
+use crate::catalog::Attempt;
+use crate::error::Result;
+use crate::lsm::entry::ClaimKind;
+use crate::lsm::{Policy, State, pick};
+use crate::namespace::{Compaction, View};
+use crate::read;
+use crate::types::{AttributeType, NamespaceName, limits};
+
+/// Approximate maximum of file blocks sampled to estimate cached bytes.
+const BLOCKS_LOOKED_AT: u64 = 16_384;
+
+impl Engine {
+    /// Returns strongly consistent storage statistics. Errors: `NotFound`, `Unavailable`. Cancel safe.
+    pub async fn stats(&self, name: &NamespaceName) -> Result<Stats> {
+        let attempt = || async {
+            let namespace = self.catalog.require(name).await?;
+            let counted = read::count_rows(&namespace).await;
+            Attempt::of(namespace, self.shared.noted(counted))
+        };
+        let (view, rows, _) = self.catalog.retry(name, attempt).await?;
+        let merging = view.state.settings().merging;
+        let compaction = self.shared.options.compaction.of(&merging);
+        let mut stats = of(&view, rows, compaction);
+        stats.segments.cached_bytes = self.cached_bytes(&view.state);
+        Ok(stats)
+    }
+
+    /// Estimates the bytes of a state's segments in the memory cache.
+    fn cached_bytes(&self, state: &State) -> u64 {
+        let files = state.segments.iter();
+        let files = files.flat_map(|segment| [&segment.parquet, &segment.index]);
+        let bytes: u64 = files.clone().map(|file| file.bytes).sum();
+        let every = bytes / limits::FILE_BLOCK_BYTES / BLOCKS_LOOKED_AT + 1;
+        let every = u32::try_from(every).unwrap_or(u32::MAX);
+        files
+            .map(|file| self.shared.cache.kept_bytes(file, every))
+            .sum()
+    }
+}
+
+/// Builds a view's statistics. `rows` is the number of live segment rows.
+fn of(view: &View, rows: u64, compaction: Compaction) -> Stats {
+    let state = &view.state;
+    let vectors = state.schema.attributes.iter();
+    let dimensions = vectors.filter_map(|(name, attribute)| match attribute.kind {
+        AttributeType::Vector { dims, .. } => Some((name.clone(), dims)),
+        _ => None,
+    });
+    let blocks = state.blocks.iter();
+    let claims = state.claims.iter();
+    Stats {
+        seq: state.seq,
+        flushed_seq: state.flushed_seq,
+        dimensions: dimensions.collect(),
+        segments: of_segments(state, rows, &compaction.policy),
+        tail_rows: view.tail.live_rows,
+        tail_bytes: view.tail.live_bytes,
+        tail_memory_bytes: view.tail.memory_bytes,
+        wal_blocks: (
+            state.blocks.len() as u64,
+            blocks.map(|block| block.bytes).sum(),
+        ),
+        floor: state.floor,
+        claims: claims.map(|(seq, of)| (*seq, named(*of))).collect(),
+        debt_bytes: pick::debt(state, &compaction.policy),
+        compaction,
+    }
+}
+
+fn of_segments(state: &State, rows: u64, policy: &Policy) -> SegmentStats {
+    let mut stats = SegmentStats {
+        count: state.segments.len() as u64,
+        rows,
+        ..SegmentStats::default()
+    };
+    let mut all_rows = 0;
+    for segment in &state.segments {
+        all_rows += segment.rows;
+        stats.document_bytes += segment.parquet.bytes;
+        stats.index_bytes += segment.index.bytes;
+        stats.logical_bytes += segment.logical_bytes;
+        let level = stats.levels.entry(policy.level(segment)).or_default();
+        level.segments += 1;
+        level.rows += segment.live_rows();
+        level.logical_bytes += segment.live_bytes();
+    }
+    stats.deleted_rows = all_rows.saturating_sub(rows);
+    stats
+}
+
+fn named(claim: ClaimKind) -> &'static str {
+    match claim {
+        ClaimKind::Flush => "flush",
+        ClaimKind::Write => "write",
+        ClaimKind::IndexBuild => "index_build",
+        ClaimKind::Compact => "compact",
+    }
+}

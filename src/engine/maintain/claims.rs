@@ -1,0 +1,186 @@
+//! Claims on flushes, merges and index builds, and their expiry.
+//!
+//! A claim only keeps two nodes from duplicating work. Revoking a live worker's claim wastes its work but never loses data:
+//! its commit applies only while the claim is active.
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use super::commit::{append_plain, lost_race};
+use crate::error::Result;
+use crate::lsm::entry::ClaimKind;
+use crate::lsm::{ApplyOutcome, Entry, State, indexing};
+use crate::namespace::{AppendAttempt, Claims, Log, Namespace, View};
+use crate::types::{WalSeq, limits};
+
+/// Assumed merge rate of the slowest worker, in bytes per millisecond (2 MiB/s).
+const MERGED_BYTES_PER_MS: u64 = 2 << 10;
+/// Maximum number of times that revocations double the merge timeout.
+const MERGE_DOUBLINGS_MAX: u32 = 4;
+
+/// Returns a number that changes whenever work of this kind makes progress.
+fn progress(kind: ClaimKind, state: &State) -> u64 {
+    match kind {
+        ClaimKind::Flush | ClaimKind::Write => state.flushed_seq.0,
+        ClaimKind::IndexBuild => indexing::lacking(state).count() as u64,
+        // No usable signal: flushes change everything that merges do.
+        ClaimKind::Compact => 0,
+    }
+}
+
+/// The outcome of trying to acquire a claim.
+pub(crate) enum ClaimOutcome {
+    /// The claim was acquired, with the resulting view.
+    Ours(WalSeq, Arc<View>),
+    /// There is nothing to do. Holds the flushed seq.
+    Nothing(WalSeq),
+    /// Another worker holds an unexpired claim.
+    Busy,
+}
+
+/// Appends a claim unless the work is done or already claimed.
+pub(crate) async fn acquire_claim(
+    namespace: &Arc<Namespace>,
+    kind: ClaimKind,
+    is_done: impl Fn(&Log) -> bool,
+) -> Result<ClaimOutcome> {
+    let mut guard = namespace.lock_log().await;
+    for _ in 0..limits::LOST_SLOTS_MAX {
+        let log = guard.live().await?;
+        let nothing = is_done(log);
+        let (flushed_seq, dead) = (log.state.flushed_seq, dead_claims(namespace, kind, log));
+        if nothing {
+            return Ok(ClaimOutcome::Nothing(flushed_seq));
+        }
+        match dead {
+            None => {
+                // Catch up to see the other worker's commit.
+                guard.catch_up().await?;
+                return Ok(ClaimOutcome::Busy);
+            }
+            Some(dead) => {
+                for claim in dead {
+                    let entry = Entry::Abort { claim };
+                    append_plain(namespace, &mut guard, entry).await?;
+                }
+            }
+        }
+        let entry = Entry::Claim {
+            claim: kind,
+            inputs: Vec::new(),
+        };
+        match append_plain(namespace, &mut guard, entry).await? {
+            AppendAttempt::Committed(seq, ApplyOutcome::Effective) => {
+                return Ok(ClaimOutcome::Ours(seq, namespace.view()));
+            }
+            AppendAttempt::Committed(..) | AppendAttempt::Again => {}
+        }
+    }
+    Err(lost_race(namespace))
+}
+
+/// Whether another worker holds an unexpired claim on this work. If so, catches up with the log.
+pub(super) async fn is_claimed(namespace: &Arc<Namespace>, kind: ClaimKind) -> Result<bool> {
+    let mut guard = namespace.lock_log().await;
+    let log = guard.live().await?;
+    let is_claimed = unless_alive(namespace, kind, log).is_none();
+    if is_claimed {
+        guard.catch_up().await?;
+    }
+    Ok(is_claimed)
+}
+
+fn claims_of(namespace: &Namespace, kind: ClaimKind) -> &Mutex<Claims> {
+    match kind {
+        ClaimKind::Flush | ClaimKind::Write => &namespace.flusher.claims,
+        ClaimKind::IndexBuild => &namespace.builder.claims,
+        ClaimKind::Compact => &namespace.compactor.claims,
+    }
+}
+
+/// Returns the expired claims to abort, or `None` while any claim is unexpired.
+fn dead_claims(namespace: &Namespace, kind: ClaimKind, log: &Log) -> Option<Vec<WalSeq>> {
+    let active = unless_alive(namespace, kind, log)?;
+    note_revoked(namespace, kind, &log.state);
+    Some(active)
+}
+
+/// Returns the expired merge claims. The timeout grows with the size of the inputs.
+pub(super) fn dead_merges(namespace: &Namespace, state: &State) -> Vec<WalSeq> {
+    let shared = &namespace.shared;
+    let now = shared.clock.monotonic_ms();
+    let mut claims = namespace.compactor.claims.lock();
+    claims
+        .seen
+        .retain(|claim, _| state.merging.contains_key(claim));
+    let mut dead = Vec::new();
+    for (claim, taken) in &state.merging {
+        let first = *claims.seen.entry(*claim).or_insert(Some(now));
+        let taken = taken.iter().filter_map(|id| state.segment(*id));
+        let bytes: u64 = taken.map(|segment| segment.live_bytes()).sum();
+        let work_ms = bytes / MERGED_BYTES_PER_MS;
+        let base_ms = shared.options.claim_patience_ms.saturating_add(work_ms);
+        let patience_ms = base_ms.saturating_mul(1 << claims.revocations.min(MERGE_DOUBLINGS_MAX));
+        match first {
+            Some(first) if now.saturating_sub(first) < patience_ms => {}
+            _ => dead.push(*claim),
+        }
+    }
+    dead
+}
+
+/// Records a revocation of other nodes' claims.
+pub(super) fn note_revoked(namespace: &Namespace, kind: ClaimKind, state: &State) {
+    let mut claims = claims_of(namespace, kind).lock();
+    if claims.seen.values().any(Option::is_some) {
+        claims.note_revoked(progress(kind, state));
+    }
+}
+
+/// Returns the active claims, or `None` while any of them is unexpired.
+fn unless_alive(namespace: &Namespace, kind: ClaimKind, log: &Log) -> Option<Vec<WalSeq>> {
+    let now = namespace.shared.clock.monotonic_ms();
+    let active: Vec<WalSeq> = log
+        .state
+        .claims
+        .iter()
+        .filter(|(_, of)| **of == kind)
+        .map(|(claim, _)| *claim)
+        .collect();
+    let mut claims = claims_of(namespace, kind).lock();
+    claims.seen.retain(|claim, _| active.contains(claim));
+    for claim in &active {
+        claims.seen.entry(*claim).or_insert(Some(now));
+    }
+    if active.is_empty() {
+        return Some(active);
+    }
+    let progress = progress(kind, &log.state);
+    let patience_ms = claims.patience_ms(namespace.shared.options.claim_patience_ms, progress);
+    let mut of_others = claims.seen.values().flatten();
+    let is_alive = of_others.any(|first| now.saturating_sub(*first) < patience_ms);
+    (!is_alive).then_some(active)
+}
+
+/// Aborts a claim, best effort. On failure the next worker aborts it.
+pub(crate) async fn abort_claim(namespace: &Arc<Namespace>, kind: ClaimKind, claim: WalSeq) {
+    claims_of(namespace, kind).lock().seen.insert(claim, None);
+    let mut guard = namespace.lock_log().await;
+    for _ in 0..limits::LOST_SLOTS_MAX {
+        let Ok(log) = guard.live().await else {
+            return;
+        };
+        if !log.state.claims.contains_key(&claim) {
+            return;
+        }
+        match append_plain(namespace, &mut guard, Entry::Abort { claim }).await {
+            Ok(AppendAttempt::Again) => {}
+            Ok(AppendAttempt::Committed(..)) => return,
+            Err(error) => {
+                tracing::warn!(namespace = %namespace.name, error = %error.chain(), "failed to abort claim");
+                return;
+            }
+        }
+    }
+}

@@ -1,0 +1,50 @@
+//! Reuse of live segments' centroids in new index files. Segments that share centroids form a better joined index.
+
+use std::cmp::Reverse;
+
+use crate::format::segment::{SharedClusters, is_indexed};
+use crate::namespace::{Namespace, View};
+use crate::types::AttributeType;
+use crate::vector::ivf::build::is_similar_size;
+
+/// Number of candidate segments, largest first.
+const SEGMENTS_TRIED: usize = 4;
+
+/// Finds clusters for a new index of `rows` rows, from the largest segment with suitable ones.
+///
+/// Unreadable index files are skipped. Without a match, the new index trains its own centroids.
+pub(crate) async fn clusters_to_share(
+    namespace: &Namespace,
+    view: &View,
+    rows: u64,
+) -> SharedClusters {
+    let mut shared = SharedClusters::new();
+    let (Some(metric), Ok(vectors)) = (view.schema.metric, u32::try_from(rows)) else {
+        return shared;
+    };
+    let segments = view.state.segments.iter();
+    let mut segments: Vec<_> = segments
+        .filter(|one| is_similar_size(rows, one.rows))
+        .collect();
+    segments.sort_by_key(|segment| Reverse(segment.rows));
+    segments.truncate(SEGMENTS_TRIED);
+    for (_, attribute) in view.schema.vectors() {
+        let AttributeType::Vector { dims, element } = attribute.kind else {
+            continue;
+        };
+        if !is_indexed(rows, dims as usize * element.bytes()) {
+            continue;
+        }
+        for segment in &segments {
+            let reader = namespace.shared.reader(segment).in_background();
+            let clusters = reader.clusters(attribute.id, metric).await;
+            if let Ok(Some(clusters)) = clusters
+                && clusters.suits(vectors)
+            {
+                shared.insert(attribute.id, clusters);
+                break;
+            }
+        }
+    }
+    shared
+}

@@ -1,0 +1,375 @@
+//! Garbage collection of segment files and bitmaps that no state references.
+//!
+//! Liveness does not depend on clocks. If a state does not reference an object whose claim has ended, no later state does:
+//! only commits add references, and only to their own claim's objects or to live ones. Such an object matters only to
+//! historical states, so it is kept while any manifest references it. A stalled node may still write a manifest of an old
+//! state, so the newest state's manifest is written before anything is deleted, which keeps the late one from being the
+//! newest. Passes are idempotent and may run concurrently on any node.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use futures::FutureExt;
+use futures::stream::{self, StreamExt, TryStreamExt};
+
+use super::claims::abort_claim;
+use super::commit::append_plain;
+use super::job::spawn_job;
+use super::manifests::{list_manifests, load_manifest, put_manifest};
+use super::truncate::{clean_rest, truncate_log};
+use crate::error::{Code, Error, Fact, Result};
+use crate::format::path;
+use crate::format::references::{Reachability, References};
+use crate::lsm::state::Lifecycle;
+use crate::lsm::truncate::{self, MANIFESTS_KEPT};
+use crate::lsm::{Entry, State};
+use crate::manifest::{self, WriteStatus};
+use crate::namespace::{Namespace, not_found};
+use crate::runtime::{FailPoint, failpoint};
+use crate::types::{ObjectRef, Timestamp, WalSeq};
+
+/// Keys per list request.
+const KEYS_PER_REQUEST: usize = 1_000;
+/// Maximum objects deleted per pass, to bound memory. The next pass continues.
+const OBJECTS_PER_PASS_MAX: usize = 10_000;
+/// Concurrent manifest reads or object deletes.
+const REQUESTS_AT_ONCE: usize = 8;
+/// Minimum delay after a pass that left garbage, in milliseconds.
+const AGAIN_MS_MIN: u64 = 10_000;
+
+/// The result of a garbage collection pass.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct GcReport {
+    /// Objects deleted, or deletable in a dry run.
+    pub objects: u64,
+    /// Total size of those objects.
+    pub bytes: u64,
+    /// Objects kept for historical states or active claims.
+    pub kept: u64,
+    /// Keys of the objects counted in `objects`.
+    pub keys: Vec<String>,
+}
+
+/// Objects that a state does not refer to.
+#[derive(Debug, Default)]
+struct GcCandidates {
+    /// Objects of ended claims, with their sizes.
+    orphans: BTreeMap<String, u64>,
+    /// Newest write time and object count of each active claim.
+    pending: BTreeMap<WalSeq, (Timestamp, u64)>,
+}
+
+/// Schedules a delayed pass after objects were replaced.
+pub(crate) fn consider_collection(namespace: &Arc<Namespace>) {
+    let gc = &namespace.shared.options.gc;
+    if !gc.enabled || namespace.shared.shutdown.is_triggered() {
+        return;
+    }
+    namespace.collector.asked.store(true, Ordering::Release);
+    if !namespace.collector.job.is_running() {
+        let now = namespace.shared.clock.monotonic_ms();
+        let at = now.saturating_add(gc.interval_ms);
+        namespace.collector.job.backoff.until(at);
+        collect_soon(namespace);
+    }
+}
+
+/// Starts a pass as soon as the backoff allows.
+pub(crate) fn collect_soon(namespace: &Arc<Namespace>) {
+    if namespace.shared.options.gc.enabled && !namespace.shared.shutdown.is_triggered() {
+        spawn_job(
+            namespace,
+            |this| &this.collector.job,
+            |this| collect_step(this).boxed(),
+        );
+    }
+}
+
+/// Runs one pass under the node-wide permit. Returns `true` if another should follow.
+async fn collect_step(namespace: &Arc<Namespace>) -> bool {
+    namespace.collector.asked.store(false, Ordering::Release);
+    let shutdown = &namespace.shared.shutdown;
+    let collected = tokio::select! {
+        biased;
+        turn = namespace.shared.collections.acquire() => match turn {
+            Ok(_turn) => collect(namespace, false).await,
+            Err(_) => return false,
+        },
+        () = shutdown.triggered() => return false,
+    };
+    let now = namespace.shared.clock.monotonic_ms();
+    let backoff = &namespace.collector.job.backoff;
+    let more = match collected {
+        Ok(collected) => {
+            backoff.note_success();
+            let again_ms = namespace.shared.options.gc.interval_ms.max(AGAIN_MS_MIN);
+            backoff.until(now.saturating_add(again_ms));
+            collected.kept > 0 || namespace.collector.asked.load(Ordering::Acquire)
+        }
+        Err(error) if error.code() == Code::NamespaceNotFound => false,
+        Err(error) => {
+            backoff.note_failure(now);
+            namespace.shared.metrics.gc.failures_total.inc();
+            namespace.shared.note_damage(&error);
+            tracing::warn!(namespace = %namespace.name, error = %error.chain(), "garbage collection failed");
+            true
+        }
+    };
+    namespace
+        .collector
+        .job
+        .end_step(more && !shutdown.is_triggered())
+}
+
+/// Deletes unreferenced objects, or only reports them with `dry_run`.
+///
+/// Claims idle for longer than the grace period are aborted, and the next pass deletes their files. Errors: `NotFound`;
+/// `Unavailable`; `Corrupted` naming an unreadable manifest, whose references are unknown. Cancel safe: live objects
+/// are never deleted.
+pub(crate) async fn collect(namespace: &Arc<Namespace>, dry_run: bool) -> Result<GcReport> {
+    let state = Arc::clone(&namespace.current_view().await?.state);
+    if state.life != Lifecycle::Live {
+        return Err(not_found(&namespace.name));
+    }
+    let GcCandidates {
+        mut orphans,
+        pending,
+    } = unreferenced(namespace, &state).await?;
+    let mut kept: u64 = pending.values().map(|(_, objects)| objects).sum();
+    if !dry_run {
+        clean_rest(namespace, &state).await?;
+        abort_expired_claims(namespace, &state, &pending).await?;
+    }
+    if !orphans.is_empty() {
+        let before = orphans.len();
+        let named_by = match dry_run {
+            true => manifests_kept(namespace, &state).await?,
+            false => {
+                renew_manifests(namespace, &orphans).await?;
+                list_manifests(namespace).await?
+            }
+        };
+        exclude_referenced(namespace, named_by, &mut orphans).await?;
+        kept += (before - orphans.len()) as u64;
+    }
+    let collected = GcReport {
+        objects: orphans.len() as u64,
+        bytes: orphans.values().sum(),
+        kept,
+        keys: orphans.into_keys().collect(),
+    };
+    if !dry_run {
+        if !collected.keys.is_empty() {
+            ensure_manifest(namespace, &state).await?;
+        }
+        delete_all(namespace, &collected.keys).await?;
+        let metrics = &namespace.shared.metrics.gc;
+        metrics.passes_total.inc();
+        metrics.deleted_objects_total.inc_by(collected.objects);
+        metrics.deleted_bytes_total.inc_by(collected.bytes);
+    }
+    Ok(collected)
+}
+
+/// Lists the objects that `state` does not reference. `state` must be the newest at the time of the call.
+async fn unreferenced(namespace: &Namespace, state: &State) -> Result<GcCandidates> {
+    let mut references = References::default();
+    references.add_state("the newest state", state)?;
+    let mut found = GcCandidates::default();
+    for prefix in [
+        path::segment_prefix(namespace.id()),
+        path::deletions_prefix(namespace.id()),
+    ] {
+        let mut start_after: Option<String> = None;
+        while found.orphans.len() < OBJECTS_PER_PASS_MAX {
+            let bucket = &namespace.shared.bucket;
+            let listed = bucket.list(&prefix, start_after.as_deref(), Some(KEYS_PER_REQUEST));
+            let listed = listed.await?;
+            start_after = listed.last().map(|last| last.key.clone());
+            let is_last = listed.len() < KEYS_PER_REQUEST;
+            for object in listed {
+                match references.reachability(namespace.id(), state, &object.key) {
+                    Reachability::Orphan => {
+                        found.orphans.insert(object.key, object.size_bytes);
+                    }
+                    Reachability::Pending(claim) => {
+                        let written = (object.last_modified, 0);
+                        let of_claim = found.pending.entry(claim).or_insert(written);
+                        of_claim.0 = of_claim.0.max(object.last_modified);
+                        of_claim.1 += 1;
+                    }
+                    Reachability::Referenced | Reachability::Newer | Reachability::Unrecognized => {
+                    }
+                }
+            }
+            if is_last {
+                break;
+            }
+        }
+    }
+    Ok(found)
+}
+
+/// Aborts claims with no upload within the grace period.
+async fn abort_expired_claims(
+    namespace: &Arc<Namespace>,
+    state: &State,
+    pending: &BTreeMap<WalSeq, (Timestamp, u64)>,
+) -> Result<()> {
+    if pending.is_empty() {
+        return Ok(());
+    }
+    let now = namespace.shared.store_time_or_own().await?;
+    let grace_ms = namespace.shared.options.gc.claim_grace_ms;
+    for (claim, (written, _)) in pending {
+        let age_ms = u64::try_from(now.0.saturating_sub(written.0)).unwrap_or(0);
+        if let Some(kind) = state.claims.get(claim).filter(|_| age_ms >= grace_ms) {
+            tracing::info!(namespace = %namespace.name, %claim, age_ms, "aborting expired claim");
+            abort_claim(namespace, *kind, *claim).await;
+        }
+    }
+    Ok(())
+}
+
+/// Writes manifests until the newest two reference no orphan, unless history retention needs them: an idle namespace
+/// would never replace them. Then releases obsolete manifests.
+async fn renew_manifests(
+    namespace: &Arc<Namespace>,
+    orphans: &BTreeMap<String, u64>,
+) -> Result<()> {
+    for _ in 0..MANIFESTS_KEPT {
+        let listed = list_manifests(namespace).await?;
+        let now = namespace.shared.store_time_or_own().await?;
+        let history_ms = namespace.shared.options.history_ms;
+        if truncate::n_young(&listed, now, history_ms) > 0 {
+            break;
+        }
+        let mut is_named = false;
+        for (seq, _) in listed.iter().take(MANIFESTS_KEPT) {
+            // A corrupt manifest may reference anything, so replace it.
+            let state = load_manifest(namespace, *seq).await?;
+            is_named |= state.is_none_or(|state| names_any(&state, orphans));
+        }
+        if !is_named {
+            break;
+        }
+        put_another_manifest(namespace, listed, now).await?;
+    }
+    truncate_log(namespace, 1).await
+}
+
+/// Appends an entry to advance the seq past all existing manifests, then writes a new manifest.
+async fn put_another_manifest(
+    namespace: &Arc<Namespace>,
+    mut listed: Vec<(WalSeq, Timestamp)>,
+    now: Timestamp,
+) -> Result<()> {
+    let state = {
+        let mut guard = namespace.lock_log().await;
+        let log = guard.live().await?;
+        let next = log.state.seq.next();
+        // Include the manifest about to be written.
+        listed.insert(0, (next, now));
+        let mut retained = truncate::retained(&listed, now, namespace.shared.options.history_ms);
+        retained.retain(|seq| *seq != next);
+        let entry = Entry::Truncate {
+            floor: None,
+            retained,
+        };
+        append_plain(namespace, &mut guard, entry).await?;
+        Arc::clone(&namespace.view().state)
+    };
+    put_manifest(namespace, &state).await;
+    Ok(())
+}
+
+/// Ensures that a manifest of this state or a later one exists.
+async fn ensure_manifest(namespace: &Namespace, state: &State) -> Result<()> {
+    let newest = list_manifests(namespace)
+        .await?
+        .first()
+        .map(|(seq, _)| *seq);
+    if newest >= Some(state.seq) {
+        return Ok(());
+    }
+    let bucket = &*namespace.shared.bucket;
+    match manifest::write(bucket, namespace.id(), &namespace.name, state).await? {
+        WriteStatus::Done => Ok(()),
+        WriteStatus::Diverged => {
+            namespace.shared.metrics.wal.divergence_alarms_total.inc();
+            let key = path::manifest(namespace.id(), state.seq);
+            Err(Error::corrupted(format!(
+                "object `{key}` does not match the state replayed from the log"
+            ))
+            .with_fact(Fact::Object(key)))
+        }
+    }
+}
+
+/// Returns the existing manifests that `renew_manifests` would keep.
+async fn manifests_kept(namespace: &Namespace, state: &State) -> Result<Vec<(WalSeq, Timestamp)>> {
+    let mut listed = list_manifests(namespace).await?;
+    let now = namespace.shared.store_time_or_own().await?;
+    let history_ms = namespace.shared.options.history_ms;
+    let n_young = truncate::n_young(&listed, now, history_ms);
+    // The manifests it would write come first.
+    let n_new = match (n_young, history_ms) {
+        (0, 0) => MANIFESTS_KEPT,
+        (0, _) => 1,
+        _ => 0,
+    };
+    let new = (1..=n_new as u64)
+        .rev()
+        .map(|n| (WalSeq(state.seq.0 + n), now));
+    let all: Vec<_> = new.chain(listed.iter().copied()).collect();
+    let retained = truncate::retained(&all, now, history_ms);
+    let pinned = |seq: &WalSeq| state.pins.values().any(|pin| pin.at == *seq);
+    listed.retain(|(seq, _)| retained.contains(seq) || pinned(seq));
+    Ok(listed)
+}
+
+/// Removes from `orphans` every object that a listed manifest references.
+async fn exclude_referenced(
+    namespace: &Namespace,
+    listed: Vec<(WalSeq, Timestamp)>,
+    orphans: &mut BTreeMap<String, u64>,
+) -> Result<()> {
+    let (bucket, id) = (&*namespace.shared.bucket, namespace.id());
+    let mut states = stream::iter(listed)
+        .map(|(seq, _)| manifest::load_at(bucket, id, seq))
+        .buffered(REQUESTS_AT_ONCE);
+    while let Some(state) = states.next().await {
+        // A manifest deleted since the listing was released.
+        for object in state?.iter().flat_map(State::objects) {
+            orphans.remove(&object.path);
+        }
+    }
+    Ok(())
+}
+
+async fn delete_all(namespace: &Namespace, keys: &[String]) -> Result<()> {
+    stream::iter(keys.to_vec())
+        .map(|key| delete_orphan(namespace, key))
+        .buffer_unordered(REQUESTS_AT_ONCE)
+        .try_collect()
+        .await
+}
+
+async fn delete_orphan(namespace: &Namespace, key: String) -> Result<()> {
+    let deleting = failpoint::reach(FailPoint::G1);
+    if deleting.before().await.is_some() {
+        return Err(Error::unavailable("failpoint g1"));
+    }
+    namespace.shared.bucket.delete(&key).await?;
+    match deleting.after().await {
+        Some(_) => Err(Error::outcome_unknown("failpoint g1")),
+        None => Ok(()),
+    }
+}
+
+fn names_any(state: &State, orphans: &BTreeMap<String, u64>) -> bool {
+    state
+        .objects()
+        .any(|object: &ObjectRef| orphans.contains_key(&object.path))
+}

@@ -1,0 +1,128 @@
+//! Commits of entries without rows: claims and their results, truncations, settings and lifecycle changes.
+
+use std::sync::Arc;
+
+use futures::FutureExt;
+
+use super::after_commit;
+use crate::error::{Error, Result};
+use crate::format::Effects;
+use crate::format::wal::Body;
+use crate::lsm::entry::{ClaimKind, Id16};
+use crate::lsm::state::Lifecycle;
+use crate::lsm::{ApplyOutcome, Entry, State};
+use crate::namespace::{AppendAttempt, LogGuard, Namespace, ensure_effective, not_found};
+use crate::runtime::{FailPoint, failpoint};
+use crate::types::{WalSeq, limits};
+
+/// Commits an entry that is valid in any state with the given `life`. Errors: `NotFound` once `life` differs.
+pub(crate) async fn commit_alone(
+    namespace: &Arc<Namespace>,
+    life: Lifecycle,
+    entry: impl Fn(Id16) -> Entry + Send + Sync,
+) -> Result<WalSeq> {
+    let committed = commit_decided(namespace, |state, batch| match state.life == life {
+        true => Ok(Some(entry(batch))),
+        false => Err(not_found(&namespace.name)),
+    });
+    committed.await?.ok_or_else(|| not_found(&namespace.name))
+}
+
+/// Commits the entry that `decide` derives from the newest state, calling it again after each lost race; `None` if it returns
+/// none. Errors: from `decide`; `Unavailable`, `OutcomeUnknown`.
+pub(crate) async fn commit_decided(
+    namespace: &Arc<Namespace>,
+    decide: impl Fn(&State, Id16) -> Result<Option<Entry>> + Send + Sync,
+) -> Result<Option<WalSeq>> {
+    let mut guard = namespace.lock_log().await;
+    for _ in 0..limits::LOST_SLOTS_MAX {
+        let log = guard.get().await?;
+        let batch = Id16(namespace.shared.entropy.next_u128());
+        let decided = decide(&log.state, batch);
+        if !matches!(decided, Ok(Some(_))) {
+            namespace.publish(log);
+        }
+        let Some(entry) = decided? else {
+            return Ok(None);
+        };
+        let effects = Effects::default();
+        let body = Body::encode(&entry, &effects)?;
+        let (tried, due) = guard.append(Some(batch), entry, effects, body).await?;
+        after_commit(namespace, due);
+        if let AppendAttempt::Committed(seq, applied) = tried {
+            ensure_effective(seq, applied)?;
+            return Ok(Some(seq));
+        }
+    }
+    Err(lost_race(namespace))
+}
+
+/// Commits claimed work. Returns the resulting state, or the reason the commit had no effect.
+pub(crate) async fn commit_claimed(
+    namespace: &Arc<Namespace>,
+    claim: WalSeq,
+    entry: Entry,
+) -> Result<std::result::Result<Arc<State>, &'static str>> {
+    let mut guard = namespace.lock_log().await;
+    for _ in 0..limits::LOST_SLOTS_MAX {
+        let log = guard.live().await?;
+        if !log.state.claims.contains_key(&claim) {
+            return Ok(Err("its claim was revoked"));
+        }
+        match append_plain(namespace, &mut guard, entry.clone()).await? {
+            AppendAttempt::Committed(_, ApplyOutcome::Effective) => {
+                return Ok(Ok(Arc::clone(&guard.get().await?.state)));
+            }
+            AppendAttempt::Committed(_, ApplyOutcome::NoOp(reason)) => return Ok(Err(reason)),
+            AppendAttempt::Again => {}
+        }
+    }
+    Err(lost_race(namespace))
+}
+
+/// Appends an entry that has no rows and never needs to be looked up again.
+pub(crate) async fn append_plain(
+    namespace: &Arc<Namespace>,
+    guard: &mut LogGuard<'_>,
+    entry: Entry,
+) -> Result<AppendAttempt> {
+    let appending = encloses(&entry).map(failpoint::reach);
+    if let Some(appending) = &appending
+        && appending.before().await.is_some()
+    {
+        return Err(Error::unavailable("failpoint before an append"));
+    }
+    let effects = Effects::default();
+    let body = Body::encode(&entry, &effects)?;
+    let (tried, due) = guard.append(None, entry, effects, body).boxed().await?;
+    after_commit(namespace, due);
+    if let Some(appending) = &appending
+        && appending.after().await.is_some()
+    {
+        return Err(Error::outcome_unknown("failpoint after an append"));
+    }
+    Ok(tried)
+}
+
+/// The failpoint that encloses the append of an entry.
+fn encloses(entry: &Entry) -> Option<FailPoint> {
+    match entry {
+        Entry::Claim { claim, .. } => match claim {
+            ClaimKind::Flush => Some(FailPoint::F1),
+            ClaimKind::Compact => Some(FailPoint::K1),
+            ClaimKind::Write | ClaimKind::IndexBuild => None,
+        },
+        Entry::Flush { .. } => Some(FailPoint::F3),
+        Entry::Compact { .. } => Some(FailPoint::K3),
+        Entry::Truncate { .. } => Some(FailPoint::T1),
+        _ => None,
+    }
+}
+
+/// The error for a commit that lost every slot it tried.
+pub(super) fn lost_race(namespace: &Namespace) -> Error {
+    Error::unavailable(format!(
+        "lost the commit race on namespace `{}` to other servers",
+        namespace.name
+    ))
+}

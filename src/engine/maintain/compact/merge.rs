@@ -1,0 +1,242 @@
+//! Reading inputs, sealing outputs, uploading them: one output at a time.
+//!
+//! Inputs are read in windows. Each block is verified against its checksum in the footer, and the footer against its hash
+//! in the log. Whole-file hashes are not checked: that would take as much memory as the inputs, which may exceed an output.
+
+use std::sync::Arc;
+
+use arrow_array::{ArrayRef, RecordBatch};
+use futures::stream::TryStreamExt;
+use roaring::RoaringBitmap;
+
+use super::commit::commit_merge;
+use super::discarded;
+use crate::error::{Error, Result};
+use crate::format::segment::{self as codec, MergePart, MergeSource, SealedSegment};
+use crate::lsm::{Job, Segment, State};
+use crate::maintain::clusters::clusters_to_share;
+use crate::maintain::collect::consider_collection;
+use crate::maintain::manifests::put_manifest;
+use crate::maintain::truncate::clean_log;
+use crate::maintain::upload::upload_segment;
+use crate::namespace::{Namespace, View, of_segment};
+use crate::runtime::FailPoint;
+use crate::runtime::clock::sleep_ms;
+use crate::segment::SegmentReader;
+use crate::store::cache::{Purpose, ScanShare};
+use crate::types::{AttrId, WalSeq};
+
+/// An input segment as of the claim.
+pub(super) struct Input {
+    pub(super) segment: Arc<Segment>,
+    /// Deleted rows at the segment's deletion generation.
+    pub(super) gone: RoaringBitmap,
+    reader: SegmentReader,
+}
+
+/// An uploaded output segment.
+pub(super) struct Output {
+    pub(super) segment: Segment,
+    /// The input rows it was built from.
+    pub(super) part: MergePart,
+}
+
+/// Runs a claimed merge and returns the number of deleted rows removed.
+pub(super) async fn merge_under(
+    namespace: &Arc<Namespace>,
+    claim: WalSeq,
+    view: &Arc<View>,
+    job: &Job,
+) -> Result<u64> {
+    let mut inputs = Vec::with_capacity(job.inputs.len());
+    for id in &job.inputs {
+        let segment = view.state.segment(*id);
+        let segment = segment.ok_or_else(|| discarded(namespace, "an input is gone"))?;
+        inputs.push(open_input(namespace, segment).await?);
+    }
+    let mut outputs: Vec<Output> = Vec::new();
+    let began_ms = namespace.shared.clock.monotonic_ms();
+    let read: u64 = inputs.iter().map(|input| input.segment.parquet.bytes).sum();
+    let mut moved = 0;
+    let planned = plan_outputs(namespace, &inputs).await?;
+    let read_a_part = read / (planned.len() as u64).max(1);
+    for part in planned {
+        ensure_active(namespace, claim)?;
+        let sealed = merge_part(namespace, &inputs, &part, view).await?;
+        let n = outputs.len() as u32;
+        let segment = upload_segment(namespace, claim, n, sealed, FailPoint::K2).await?;
+        moved += read_a_part + segment.parquet.bytes + segment.index.bytes;
+        pace(namespace, began_ms, moved).await?;
+        outputs.push(Output { segment, part });
+    }
+    let removed: u64 = inputs.iter().map(|input| input.gone.len()).sum();
+    let metrics = &namespace.shared.metrics.compaction;
+    let read = inputs.iter().filter(|input| input.segment.live_rows() > 0);
+    metrics
+        .read_bytes_total
+        .inc_by(read.map(|input| input.segment.parquet.bytes).sum());
+    let files = |output: &Output| output.segment.parquet.bytes + output.segment.index.bytes;
+    metrics
+        .written_bytes_total
+        .inc_by(outputs.iter().map(files).sum());
+    let state = commit_merge(namespace, claim, inputs, &outputs).await?;
+    // The manifest keeps the outputs alive for historical states after another merge replaces them.
+    put_manifest(namespace, &state).await;
+    clean_log(namespace).await;
+    consider_collection(namespace);
+    Ok(removed)
+}
+
+/// Sleeps until `moved` bytes since `began_ms` are within the rate limit. Errors: `Unavailable` once the node drains.
+async fn pace(namespace: &Namespace, began_ms: u64, moved: u64) -> Result<()> {
+    let rate = namespace.shared.options.compaction.bytes_per_second;
+    let now = namespace.shared.clock.monotonic_ms();
+    let wait_ms = wait_ms(moved, rate, now.saturating_sub(began_ms));
+    tokio::select! {
+        biased;
+        () = sleep_ms(wait_ms), if wait_ms > 0 => Ok(()),
+        () = namespace.shared.shutdown.triggered(), if wait_ms > 0 => {
+            Err(discarded(namespace, "the server is shutting down"))
+        }
+        else => Ok(()),
+    }
+}
+
+async fn open_input(namespace: &Namespace, segment: &Arc<Segment>) -> Result<Input> {
+    let gone = namespace.read_deletions(segment).await;
+    Ok(Input {
+        gone: gone.map_err(|error| of_segment(error, segment))?,
+        reader: namespace.shared.reader(segment).in_background(),
+        segment: Arc::clone(segment),
+    })
+}
+
+/// Fails on shutdown or a revoked claim, since a merge may take minutes.
+fn ensure_active(namespace: &Namespace, claim: WalSeq) -> Result<()> {
+    if namespace.shared.shutdown.is_triggered() {
+        return Err(discarded(namespace, "the server is shutting down"));
+    }
+    let state: &State = &namespace.view().state;
+    match state.claims.contains_key(&claim) {
+        true => Ok(()),
+        false => Err(discarded(namespace, "its claim was revoked")),
+    }
+}
+
+/// Reads all ids and assigns rows to outputs.
+async fn plan_outputs(namespace: &Namespace, inputs: &[Input]) -> Result<Vec<MergePart>> {
+    let shared = &namespace.shared;
+    let policy = shared.options.compaction.policy;
+    let mut sources = Vec::with_capacity(inputs.len());
+    let (mut rows, mut bytes) = (0_u64, 0_u64);
+    for input in inputs {
+        let segment = &input.segment;
+        (rows, bytes) = (rows + segment.live_rows(), bytes + segment.live_bytes());
+        let ids = match segment.live_rows() {
+            0 => Ok(Vec::new()),
+            _ => ids_of(&input.reader).await,
+        };
+        sources.push(MergeSource {
+            name: segment.id.to_string(),
+            ids: ids.map_err(|error| of_segment(error, segment))?,
+            gone: input.gone.clone(),
+            weight: policy.weight(segment),
+        });
+    }
+    let parts = policy.parts(rows, bytes);
+    let planned = shared
+        .compute
+        .run_background(move || codec::plan_merge(&sources, parts))
+        .await??;
+    let found: u64 = planned.iter().map(MergePart::rows).sum();
+    match found == rows {
+        true => Ok(planned),
+        false => Err(Error::internal(format!(
+            "a merge of namespace `{}`: expected {rows} live rows, found {found}",
+            namespace.name
+        ))),
+    }
+}
+
+/// Reads the rows of one output and seals them.
+async fn merge_part(
+    namespace: &Namespace,
+    inputs: &[Input],
+    part: &MergePart,
+    view: &View,
+) -> Result<SealedSegment> {
+    let schema = namespace.shared.options.stored(&view.schema);
+    let attributes = schema.attributes.values();
+    let attrs: Vec<AttrId> = attributes.map(|attribute| attribute.id).collect();
+    let mut batches = Vec::new();
+    for (input, taken) in inputs.iter().zip(part.taken(inputs.len())) {
+        if taken.is_empty() {
+            continue;
+        }
+        let read = batches_of(&input.reader, &attrs, taken.into()).await;
+        batches.extend(read.map_err(|error| of_segment(error, &input.segment))?);
+    }
+    let rows = part.rows();
+    let shared = clusters_to_share(namespace, view, rows).await;
+    let seal = move || codec::seal_with_clusters(&batches, &schema, &shared);
+    let sealed = namespace.shared.compute.run_background(seal).await??;
+    match sealed.rows == rows {
+        true => Ok(sealed),
+        false => Err(Error::internal(format!(
+            "a merge of namespace `{}`: expected {rows} rows in an output, found {}",
+            namespace.name, sealed.rows
+        ))),
+    }
+}
+
+/// Milliseconds to wait to stay within `rate` bytes per second. A rate of 0 means unlimited.
+fn wait_ms(moved: u64, rate: u64, elapsed_ms: u64) -> u64 {
+    let due_ms = u128::from(moved) * 1_000 / u128::from(rate.max(1));
+    match rate {
+        0 => 0,
+        _ => u64::try_from(due_ms)
+            .unwrap_or(u64::MAX)
+            .saturating_sub(elapsed_ms),
+    }
+}
+
+/// Merge reads bypass the cache, since queries will read the outputs.
+fn uncached_scan() -> Purpose {
+    Purpose::Scan(ScanShare::new(0))
+}
+
+async fn ids_of(reader: &SegmentReader) -> Result<Vec<ArrayRef>> {
+    reader.id_columns().await?.try_collect().await
+}
+
+async fn batches_of(
+    reader: &SegmentReader,
+    attrs: &[AttrId],
+    taken: Arc<[u32]>,
+) -> Result<Vec<RecordBatch>> {
+    let purpose = uncached_scan();
+    let read = reader.columns(attrs, true, Some(taken), &purpose, |found| Ok(found.batch));
+    read.await?.try_collect().await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn wait_makes_up_for_what_was_moved_faster_than_the_rate() {
+        for (moved, rate, elapsed_ms, expected) in [
+            (1_000, 0, 0, 0),
+            (1_000, 1_000, 0, 1_000),
+            (1_000, 1_000, 400, 600),
+            (1_000, 1_000, 1_001, 0),
+            (u64::MAX, 1, 0, u64::MAX),
+        ] {
+            assert_eq!(
+                wait_ms(moved, rate, elapsed_ms),
+                expected,
+                "{moved} at {rate}"
+            );
+        }
+    }
+}

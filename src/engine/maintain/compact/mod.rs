@@ -1,0 +1,303 @@
+//! Compaction: merges segments and removes deleted rows.
+//!
+//! Owns: when this node merges (`mod.rs`), the claim (`claim.rs`), reading, merging and uploading (`merge.rs`), the commit
+//! (`commit.rs`). Must not know: which segments are worth it (`lsm::pick`), the order of rows (`format::segment`).
+//!
+//! The steps are claim, read, seal, upload, commit. The claim reserves its inputs, so no two workers merge the same
+//! segment. The commit applies only while the claim is active and the outputs reflect all deletions of the inputs. If a
+//! flush added some, the commit is retried with those rows deleted in the outputs. Inputs stay in the bucket for open views
+//! and historical states. A failure leaves them unchanged.
+
+mod claim;
+mod commit;
+mod merge;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use futures::FutureExt;
+
+use self::claim::{MergeClaim, claim_merge};
+use self::merge::merge_under;
+use super::claims::abort_claim;
+use super::flush::flush;
+use super::job::spawn_job;
+use super::suspects::consider_repair;
+use crate::error::{Code, Error, ErrorKind, Result};
+use crate::lsm::SegmentId;
+use crate::lsm::entry::ClaimKind;
+use crate::lsm::pick::Reason;
+use crate::lsm::state::Lifecycle;
+use crate::namespace::{MergeScope, Namespace, RecentMerges, View, is_missing, segment_in};
+use crate::telemetry::Span;
+
+/// Minimum poll interval while another node has claimed the segments, in milliseconds.
+const POLL_MS: u64 = 1_000;
+/// Time for which an unreadable segment is excluded from merges, in milliseconds.
+const DAMAGED_MS: u64 = 10 * 60 * 1_000;
+/// Maximum merges per manual compaction. Each more than halves the segments.
+const MANUAL_MERGES_MAX: usize = 1_000;
+
+/// A guard that pauses this node's automatic merges of a namespace.
+#[derive(Debug)]
+pub(crate) struct MergePause(Arc<Namespace>);
+
+impl Drop for MergePause {
+    fn drop(&mut self) {
+        self.0.compactor.pauses.fetch_sub(1, Ordering::AcqRel);
+        consider_compaction(&self.0, &self.0.view());
+    }
+}
+
+/// The outcome of a merge attempt.
+#[derive(Debug)]
+enum MergeOutcome {
+    /// A merge was committed.
+    Done { reason: Reason, removed: u64 },
+    /// No available segments need merging.
+    Nothing,
+    /// Other workers hold unexpired claims on all candidates.
+    Busy,
+}
+
+/// The result of a manual compaction.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CompactionReport {
+    /// The reason for the first merge, or `None` if none ran.
+    pub reason: Option<&'static str>,
+    /// Deleted rows removed.
+    pub removed_rows: u64,
+    /// Segment count before the compaction.
+    pub segments_before: u64,
+    /// Segment count after the compaction.
+    pub segments_after: u64,
+    /// Duration in milliseconds.
+    pub duration_ms: u64,
+    /// This node's recent automatic merges, if nothing was left to merge.
+    pub earlier: Option<RecentMerges>,
+}
+
+pub(crate) fn pause_merges(namespace: &Arc<Namespace>) -> MergePause {
+    namespace.compactor.pauses.fetch_add(1, Ordering::AcqRel);
+    MergePause(Arc::clone(namespace))
+}
+
+/// Starts background compaction if a merge is due and none is running.
+pub(super) fn consider_compaction(namespace: &Arc<Namespace>, view: &View) {
+    if view.state.life != Lifecycle::Live || namespace.shared.shutdown.is_triggered() {
+        return;
+    }
+    if namespace.due_merge(view).is_some() {
+        spawn_job(
+            namespace,
+            |this| &this.compactor.job,
+            |this| merge_step(this).boxed(),
+        );
+    }
+}
+
+/// Like `consider_compaction`, but delayed for readers, so that the flushing node merges first unless it crashed.
+pub(super) fn consider_compaction_later(namespace: &Arc<Namespace>, view: &View) {
+    if namespace.compactor.job.is_running() {
+        return;
+    }
+    match namespace.due_merge(view) {
+        None => return,
+        // Only the reading node knows that this merge is due.
+        Some(MergeScope::Small) => {}
+        Some(MergeScope::Due | MergeScope::All) => {
+            let now = namespace.shared.clock.monotonic_ms();
+            let wait_ms = namespace.shared.options.claim_patience_ms.max(POLL_MS);
+            if namespace.compactor.job.backoff.left_ms(now) < wait_ms {
+                namespace
+                    .compactor
+                    .job
+                    .backoff
+                    .until(now.saturating_add(wait_ms));
+            }
+        }
+    }
+    consider_compaction(namespace, view);
+}
+
+/// Runs one merge under the node-wide permit. Returns `true` if more may be due.
+async fn merge_step(namespace: &Arc<Namespace>) -> bool {
+    let shutdown = &namespace.shared.shutdown;
+    let Some(wanted) = namespace.due_merge(&namespace.view()) else {
+        // Another worker merged them meanwhile.
+        return namespace.compactor.job.end_step(false);
+    };
+    let merged = tokio::select! {
+        biased;
+        // One at a time on a node: each takes a few times a whole segment's memory.
+        turn = namespace.shared.compactions.acquire() => match turn {
+            Ok(_turn) => merge_next(namespace, wanted).await,
+            Err(_) => return false,
+        },
+        () = shutdown.triggered() => return false,
+    };
+    let mut gone = false;
+    match merged {
+        Ok(MergeOutcome::Done { removed, .. }) => {
+            let now = namespace.shared.clock.monotonic_ms();
+            namespace.compactor.note_unasked(removed, now);
+            namespace.compactor.job.backoff.note_success();
+        }
+        // Segments still due are claimed or unreadable, so check again later.
+        Ok(MergeOutcome::Nothing | MergeOutcome::Busy) => {
+            let now = namespace.shared.clock.monotonic_ms();
+            let again_ms = namespace.shared.options.claim_patience_ms.max(POLL_MS);
+            namespace
+                .compactor
+                .job
+                .backoff
+                .until(now.saturating_add(again_ms));
+        }
+        Err(error) if error.code() == Code::NamespaceNotFound => gone = true,
+        Err(error) => note_merge_failure(namespace, &error),
+    }
+    // The same task handles merges that became due meanwhile.
+    let is_over =
+        gone || shutdown.is_triggered() || namespace.due_merge(&namespace.view()).is_none();
+    namespace.compactor.job.end_step(!is_over)
+}
+
+fn note_merge_failure(namespace: &Namespace, error: &Error) {
+    if namespace.shared.shutdown.is_triggered() {
+        return;
+    }
+    let now = namespace.shared.clock.monotonic_ms();
+    namespace.compactor.job.backoff.note_failure(now);
+    namespace.shared.metrics.compaction.failures_total.inc();
+    namespace.shared.note_damage(error);
+    tracing::warn!(namespace = %namespace.name, error = %error.chain(), "merge failed");
+}
+
+/// Runs the due merges, or a full compaction, and waits for completion.
+///
+/// Errors: `NotFound`, `Unavailable`, `OutcomeUnknown`; `Corrupted` naming the object. No documents are lost. Cancel
+/// safe when run on its own task: a started merge continues.
+pub(crate) async fn compact(
+    namespace: &Arc<Namespace>,
+    if_needed: bool,
+) -> Result<CompactionReport> {
+    let began_ms = namespace.shared.clock.monotonic_ms();
+    let wanted = match if_needed {
+        true => MergeScope::Due,
+        false => MergeScope::All,
+    };
+    if !if_needed {
+        // Flush first, so that rows deleted or replaced in the tail are removed too.
+        flush(namespace).await?;
+    }
+    let before = namespace.current_view().await?.state.segments.len() as u64;
+    let (mut reason, mut removed_rows) = (None, 0);
+    for _ in 0..MANUAL_MERGES_MAX {
+        let merged = {
+            let turn = namespace.shared.compactions.acquire().await;
+            let _turn = turn.map_err(|_| Error::unavailable("the server is shutting down"))?;
+            merge_next(namespace, wanted).await
+        };
+        match merged {
+            Ok(MergeOutcome::Done {
+                reason: why,
+                removed,
+            }) => {
+                reason = reason.or(Some(why.name()));
+                removed_rows += removed;
+            }
+            Ok(MergeOutcome::Nothing) => break,
+            Ok(MergeOutcome::Busy) => {
+                return Err(Error::unavailable(format!(
+                    "segments of namespace `{}` are being merged by another node",
+                    namespace.name
+                ))
+                .with_retry_after_ms(5_000));
+            }
+            Err(error) => {
+                note_merge_failure(namespace, &error);
+                return Err(error);
+            }
+        }
+    }
+    let now = namespace.shared.clock.monotonic_ms();
+    let earlier = namespace.compactor.take_unasked(now);
+    Ok(CompactionReport {
+        earlier: earlier.filter(|_| reason.is_none()),
+        reason,
+        removed_rows,
+        segments_before: before,
+        segments_after: namespace.view().state.segments.len() as u64,
+        duration_ms: now.saturating_sub(began_ms),
+    })
+}
+
+/// Runs the highest-priority merge.
+async fn merge_next(namespace: &Arc<Namespace>, wanted: MergeScope) -> Result<MergeOutcome> {
+    let shared = &namespace.shared;
+    let began_ms = shared.clock.monotonic_ms();
+    let (claim, view, job) = match claim_merge(namespace, wanted).await? {
+        MergeClaim::Ours(claim, view, job) => (claim, view, job),
+        MergeClaim::Nothing => return Ok(MergeOutcome::Nothing),
+        MergeClaim::Busy => return Ok(MergeOutcome::Busy),
+    };
+    let links = namespace
+        .segment_spans
+        .select(|seq| job.inputs.iter().any(|input| input.claim.0 == seq));
+    let span = Span::job("merge", links);
+    span.text("db.namespace", &namespace.name)
+        .number("elacsym.segments", job.inputs.len());
+    namespace.segment_spans.push(claim.0, &span);
+    let merged = span.scope(merge_under(namespace, claim, &view, &job)).await;
+    shared
+        .metrics
+        .compaction
+        .count(job.reason.name(), merged.is_ok());
+    let removed = match merged {
+        Ok(removed) => removed,
+        Err(error) => {
+            span.fail(error.code().name());
+            note_unreadable(namespace, &error, &view);
+            consider_repair(namespace, &error);
+            abort_claim(namespace, ClaimKind::Compact, claim).await;
+            return Err(error);
+        }
+    };
+    let elapsed_ms = shared.clock.monotonic_ms().saturating_sub(began_ms);
+    let metrics = &shared.metrics.compaction;
+    metrics.merges_total.inc();
+    metrics.seconds.observe(elapsed_ms as f64 / 1_000.0);
+    let (namespace, inputs) = (&namespace.name, job.inputs.len());
+    tracing::debug!(%namespace, inputs, reason = job.reason.name(), removed, "segments merged");
+    Ok(MergeOutcome::Done {
+        reason: job.reason,
+        removed,
+    })
+}
+
+/// Excludes an unreadable segment from upcoming merges.
+fn note_unreadable(namespace: &Namespace, error: &Error, view: &View) {
+    let shared = &namespace.shared;
+    let unreadable = error.kind() == ErrorKind::Corrupted || is_missing(error);
+    if let Some(segment) = segment_in(error, view).filter(|_| unreadable) {
+        let until = shared.clock.monotonic_ms().saturating_add(DAMAGED_MS);
+        namespace.compactor.damaged.lock().insert(segment, until);
+    }
+}
+
+/// Segments currently excluded as unreadable.
+fn unreadable_segments(namespace: &Namespace) -> BTreeSet<SegmentId> {
+    let now = namespace.shared.clock.monotonic_ms();
+    let mut damaged = namespace.compactor.damaged.lock();
+    damaged.retain(|_, until| *until > now);
+    damaged.keys().copied().collect()
+}
+
+/// The error for a discarded merge.
+fn discarded(namespace: &Namespace, reason: &str) -> Error {
+    Error::unavailable(format!(
+        "merge of namespace `{}` was discarded: {reason}",
+        namespace.name
+    ))
+}

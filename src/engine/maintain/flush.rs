@@ -1,0 +1,295 @@
+//! Flushing: writes the tail to a segment so that its log slots can be truncated.
+//!
+//! The steps are claim, upload, commit. Uploads are keyed by the claim's seq, so workers never touch each other's objects.
+//! The commit applies only if the claim is still active and no other flush came first. On failure the rows stay in the log.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use futures::FutureExt;
+use tokio::sync::MutexGuard;
+
+use super::claims::{ClaimOutcome, abort_claim, acquire_claim};
+use super::collect::consider_collection;
+use super::commit::commit_claimed;
+use super::manifests::put_manifest;
+use super::suspects::consider_repair;
+use super::truncate::clean_log;
+use super::upload::{place_deletions, seal_tail, upload_segment};
+use crate::error::{Code, Error, ErrorKind, Result};
+use crate::lsm::Entry;
+use crate::lsm::entry::ClaimKind;
+use crate::namespace::{Flusher, Namespace, PATIENCE_MS_MAX, View};
+use crate::runtime::FailPoint;
+use crate::runtime::clock::sleep_ms;
+use crate::store::StoreKind;
+use crate::telemetry::Span;
+use crate::types::{WalSeq, limits};
+
+/// Poll interval while waiting for another flusher, in milliseconds.
+const POLL_MS: u64 = 100;
+/// Delay between an index status request and the flush it triggers, in milliseconds. Lets ongoing writes join the flush.
+const WATCHED_MS: u64 = 2_000;
+/// Minimum gap between such a flush and the previous one, in milliseconds. Otherwise a polling client would cause one
+/// segment per write.
+const WATCHED_EVERY_MS: u64 = 30_000;
+/// Maximum rebases of a flush onto concurrent merges. Each costs a slot but uploads no rows again.
+const REBASES_MAX: u32 = 8;
+
+/// The outcome of a flush.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FlushOutcome {
+    /// The tail was flushed up to this seq.
+    Done(WalSeq),
+    /// Everything up to this seq was already flushed.
+    Nothing(WalSeq),
+}
+
+/// Starts a flush if the tail is large enough, and otherwise schedules an age-based one.
+pub(super) fn consider_flush(namespace: &Arc<Namespace>, view: &View) {
+    if view.seq == view.state.flushed_seq || namespace.shared.shutdown.is_triggered() {
+        return;
+    }
+    let options = &namespace.shared.options;
+    let slots = view.seq.0.saturating_sub(view.state.flushed_seq.0);
+    let slots_max = match (options.flush_slots, namespace.shared.bucket.kind()) {
+        (0, StoreKind::Http) => limits::FLUSH_SLOTS_HTTP,
+        (0, StoreKind::Local | StoreKind::Memory) => limits::FLUSH_SLOTS_LOCAL,
+        (slots, _) => slots,
+    };
+    if view.tail.memory_bytes >= options.flush_bytes || slots >= slots_max {
+        flush_soon(namespace);
+    } else if view.tail.is_touched() {
+        flush_by_age(namespace);
+    }
+}
+
+/// Requests a size-based flush unless one is pending. Respects the backoff.
+pub(crate) fn flush_soon(namespace: &Arc<Namespace>) {
+    if !namespace.flusher.asked.swap(true, Ordering::AcqRel) {
+        flush_after(namespace, 0, |flusher| &flusher.asked);
+    }
+}
+
+/// Records the outcome of a flush.
+fn note_flush(namespace: &Namespace, flushed: &Result<FlushOutcome>) {
+    let backoff = &namespace.flusher.backoff;
+    let now_ms = namespace.shared.clock.monotonic_ms();
+    let Err(error) = flushed else {
+        namespace
+            .flusher
+            .flushed_ms
+            .store(now_ms, Ordering::Relaxed);
+        return backoff.note_success();
+    };
+    backoff.note_failure(now_ms);
+    namespace.shared.metrics.flush.failures_total.inc();
+    namespace.shared.note_damage(error);
+    tracing::warn!(namespace = %namespace.name, error = %error.chain(), "flush failed");
+}
+
+/// Schedules an age-based flush unless one is pending.
+fn flush_by_age(namespace: &Arc<Namespace>) {
+    if !namespace.flusher.timed.swap(true, Ordering::AcqRel) {
+        flush_after(
+            namespace,
+            namespace.shared.options.flush_age_ms,
+            |flusher| &flusher.timed,
+        );
+    }
+}
+
+/// Schedules an early flush for a client polling the index status. Many clients wait for an up-to-date index before
+/// they search.
+pub(crate) fn flush_for_a_watcher(namespace: &Arc<Namespace>) {
+    if namespace.flusher.watched.swap(true, Ordering::AcqRel) {
+        return;
+    }
+    let wait_ms = match namespace.flusher.flushed_ms.load(Ordering::Relaxed) {
+        0 => WATCHED_MS,
+        flushed_ms => (flushed_ms + WATCHED_EVERY_MS)
+            .saturating_sub(namespace.shared.clock.monotonic_ms())
+            .max(WATCHED_MS),
+    };
+    flush_after(namespace, wait_ms, |flusher| &flusher.watched);
+}
+
+/// Clears the `asked` flag and starts a background flush after a delay.
+fn flush_after(namespace: &Arc<Namespace>, after_ms: u64, asked: fn(&Flusher) -> &AtomicBool) {
+    let handle = Arc::downgrade(namespace);
+    let shutdown = namespace.shared.shutdown.clone();
+    namespace.shared.tasks.spawn(async move {
+        let mut wait_ms = after_ms;
+        loop {
+            if wait_ms > 0 {
+                tokio::select! {
+                    biased;
+                    () = sleep_ms(wait_ms) => {}
+                    () = shutdown.triggered() => return,
+                }
+            }
+            // If the handle was closed, the next one to open the namespace sees the same rows.
+            let Some(namespace) = handle.upgrade() else {
+                return;
+            };
+            let now = namespace.shared.clock.monotonic_ms();
+            wait_ms = namespace.flusher.backoff.left_ms(now);
+            if wait_ms == 0 {
+                asked(&namespace.flusher).store(false, Ordering::Release);
+                // Boxed because every dirty namespace has such a task, and it is mostly asleep.
+                return Box::pin(flush_in_background(&namespace)).await;
+            }
+        }
+    });
+}
+
+async fn flush_in_background(namespace: &Arc<Namespace>) {
+    // A running flush may predate the newest rows, which are scheduled below.
+    if let Err(error) = flush_unless_running(namespace).await
+        && error.code() == Code::NamespaceNotFound
+    {
+        return;
+    }
+    // Schedule an age-based flush for new rows and for those of a failed flush.
+    let view = namespace.view();
+    if view.seq > view.state.flushed_seq && view.tail.is_touched() {
+        flush_by_age(namespace);
+    }
+}
+
+/// Flushes and logs any failure. Returns `false` if this node is already flushing.
+pub(crate) async fn flush_unless_running(namespace: &Arc<Namespace>) -> Result<bool> {
+    let Ok(_running) = namespace.flusher.running.try_lock() else {
+        return Ok(false);
+    };
+    let flushed = flush_once(namespace).await;
+    if !matches!(&flushed, Err(error) if error.code() == Code::NamespaceNotFound) {
+        note_flush(namespace, &flushed);
+    }
+    flushed.map(|_| true)
+}
+
+/// Flushes all writes acknowledged before this call and waits for completion.
+///
+/// Errors: `NotFound`, `Unavailable`, `OutcomeUnknown`; no rows are lost. Cancel safe when run on its own task: a
+/// started flush continues.
+pub(crate) async fn flush(namespace: &Arc<Namespace>) -> Result<FlushOutcome> {
+    Ok(flush_and_hold(namespace).await?.0)
+}
+
+/// Flushes as `flush` does; no other flush of this node starts while the guard lives.
+pub(crate) async fn flush_and_hold(
+    namespace: &Arc<Namespace>,
+) -> Result<(FlushOutcome, MutexGuard<'_, ()>)> {
+    namespace.current_view().await?;
+    let running = namespace.flusher.running.lock().await;
+    Ok((flush_once(namespace).await?, running))
+}
+
+async fn flush_once(namespace: &Arc<Namespace>) -> Result<FlushOutcome> {
+    let flushed = flush_all(namespace).boxed().await;
+    // Resolving deletions needs the ids in each segment's index file.
+    flushed.inspect_err(|error| consider_repair(namespace, error))
+}
+
+async fn flush_all(namespace: &Arc<Namespace>) -> Result<FlushOutcome> {
+    let shared = &namespace.shared;
+    let began_ms = shared.clock.monotonic_ms();
+    let waits = 2 * PATIENCE_MS_MAX / POLL_MS;
+    // Surface read errors before claiming: a failure after that costs two slots.
+    let view = namespace.view();
+    namespace.changed_segments(&view, view.seq).await?;
+    for _ in 0..waits {
+        match acquire_claim(namespace, ClaimKind::Flush, |log| !log.tail.is_touched()).await? {
+            ClaimOutcome::Nothing(seq) => return Ok(FlushOutcome::Nothing(seq)),
+            ClaimOutcome::Busy => sleep_ms(POLL_MS).await,
+            ClaimOutcome::Ours(claim, view) => {
+                let links = namespace
+                    .commit_spans
+                    .select(|seq| view.state.flushed_seq.0 < seq && seq <= view.seq.0);
+                let span = Span::job("flush", links);
+                span.text("db.namespace", &namespace.name)
+                    .number("elacsym.rows", view.tail.live_rows);
+                namespace.segment_spans.push(claim.0, &span);
+                let flushed = match span.scope(flush_under(namespace, claim, &view)).await {
+                    Ok(flushed) => flushed,
+                    Err(error) => {
+                        span.fail(error.code().name());
+                        abort_claim(namespace, ClaimKind::Flush, claim).await;
+                        return Err(error);
+                    }
+                };
+                let elapsed_ms = shared.clock.monotonic_ms().saturating_sub(began_ms);
+                let metrics = &shared.metrics.flush;
+                metrics.seconds.observe(elapsed_ms as f64 / 1_000.0);
+                clean_log(namespace).await;
+                consider_collection(namespace);
+                return Ok(flushed);
+            }
+        }
+    }
+    Err(Error::unavailable(format!(
+        "namespace `{}` is being flushed by another node",
+        namespace.name
+    ))
+    .with_retry_after_ms(5_000))
+}
+
+/// Builds, uploads and commits all tail rows of a claim's view.
+async fn flush_under(
+    namespace: &Arc<Namespace>,
+    claim: WalSeq,
+    view: &Arc<View>,
+) -> Result<FlushOutcome> {
+    let mut changed = namespace.changed_segments(view, view.seq).await?;
+    let sealed = seal_tail(namespace, view).await?;
+    let mut segments = Vec::new();
+    if let Some(sealed) = sealed {
+        segments.push(upload_segment(namespace, claim, 0, sealed, FailPoint::F2).await?);
+    }
+    let rows: u64 = segments.iter().map(|segment| segment.rows).sum();
+    let (mut attempt, mut seen) = (0, Arc::clone(view));
+    let mut last = "no commit was attempted";
+    for _ in 0..REBASES_MAX {
+        let mut deletions = Vec::with_capacity(changed.len());
+        for changed in changed {
+            // Never reuse a key for different contents.
+            deletions.push(place_deletions(namespace, claim, attempt, changed).await?);
+            attempt += 1;
+        }
+        let entry = Entry::Flush {
+            claim,
+            base: view.state.flushed_seq,
+            up_to: view.seq,
+            segments: segments.clone(),
+            deletions,
+        };
+        match commit_claimed(namespace, claim, entry).await? {
+            Ok(state) => {
+                tracing::debug!(namespace = %namespace.name, up_to = view.seq.0, rows, "flushed");
+                namespace.shared.metrics.flush.rows_total.inc_by(rows);
+                put_manifest(namespace, &state).await;
+                return Ok(FlushOutcome::Done(view.seq));
+            }
+            Err(reason) => last = reason,
+        }
+        // Segments with deleted rows were merged meanwhile. Only the deletions need rebasing.
+        let newest = namespace.view();
+        let stands = newest.state.claims.contains_key(&claim);
+        let is_first = newest.state.flushed_seq == view.state.flushed_seq;
+        if !stands || !is_first || newest.state.segments == seen.state.segments {
+            break;
+        }
+        changed = namespace.changed_segments(&newest, view.seq).await?;
+        seen = newest;
+    }
+    Err(superseded(&namespace.name, last))
+}
+
+fn superseded(name: &crate::types::NamespaceName, reason: &str) -> Error {
+    Error::new(
+        ErrorKind::Unavailable,
+        Code::FlushSuperseded,
+        format!("flush of namespace `{name}` was discarded: {reason}"),
+    )
+}

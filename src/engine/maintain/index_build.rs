@@ -1,0 +1,299 @@
+//! Index builds for live segments that predate a filterable attribute, or whose index file is corrupt or missing.
+//!
+//! For each segment: read the documents, claim, build, upload, commit. The commit applies only while the claim is active
+//! and the segment still has the index file being replaced. Until then, queries scan the documents. Rows are immutable, so
+//! flushes run concurrently. Any number of nodes may build: the claim prevents duplicate work, and if it does not, one
+//! result is discarded. `suspects.rs` detects corruption.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::FutureExt;
+
+use super::claims::{ClaimOutcome, abort_claim, acquire_claim, is_claimed};
+use super::clusters::clusters_to_share;
+use super::collect::consider_collection;
+use super::commit::commit_claimed;
+use super::job::spawn_job;
+use super::manifests::put_manifest;
+use super::suspects::{is_index_damaged, note_repaired};
+use super::upload::put_new;
+use crate::error::{Code, Error, ErrorKind, Result};
+use crate::format::path;
+use crate::format::segment::{self as codec, RebuiltIndex};
+use crate::lsm::entry::ClaimKind;
+use crate::lsm::state::Lifecycle;
+use crate::lsm::{Entry, IndexUpdate, Segment, SegmentId, State, indexing};
+use crate::namespace::{MissingObject, Namespace, View, is_missing};
+use crate::segment::missing;
+use crate::types::WalSeq;
+
+/// Poll interval while another node holds the claim, in milliseconds.
+const POLL_MS: u64 = 1_000;
+/// Read attempts per document file, since corruption may happen in transit.
+const READS_MAX: u32 = 2;
+
+/// A segment that needs a new index file.
+#[derive(Debug, Clone)]
+pub(super) struct BuildTarget {
+    pub(super) segment: Arc<Segment>,
+    /// Whether the index file is suspect. It is replaced only if corruption is confirmed.
+    pub(super) is_suspect: bool,
+}
+
+impl BuildTarget {
+    /// Whether the build is still needed in `state`.
+    fn is_wanted(&self, state: &State) -> bool {
+        let id = self.segment.id;
+        let Some(now) = state.segment(id) else {
+            return false;
+        };
+        let is_same = now.index.path == self.segment.index.path;
+        (self.is_suspect && is_same) || indexing::lacking(state).any(|segment| segment.id == id)
+    }
+}
+
+/// The outcome of building one segment's index file.
+pub(super) enum BuildOutcome {
+    /// The index was committed, with the resulting state.
+    Done(Arc<State>),
+    /// The segment needs no build, or no longer exists.
+    Nothing,
+    /// Another node holds the claim.
+    Busy,
+}
+
+/// Starts building the view's missing and corrupt indexes, unless a build is running.
+pub(super) fn consider_index_build(namespace: &Arc<Namespace>, view: &View) {
+    let is_due = view.state.life == Lifecycle::Live && wants_index(namespace, view);
+    if !is_due || namespace.shared.shutdown.is_triggered() {
+        return;
+    }
+    spawn_job(
+        namespace,
+        |this| &this.builder.job,
+        |this| build_step(this).boxed(),
+    );
+}
+
+fn wants_index(namespace: &Namespace, view: &View) -> bool {
+    view.lacks_index() || namespace.builder.suspects.any()
+}
+
+/// Builds indexes under the node-wide permit. Returns `true` if more are needed.
+async fn build_step(namespace: &Arc<Namespace>) -> bool {
+    let shutdown = &namespace.shared.shutdown;
+    let built = tokio::select! {
+        biased;
+        // One at a time on a node: each takes a few times a segment's memory.
+        turn = namespace.shared.index_builds.acquire() => match turn {
+            Ok(_turn) => build_indexes(namespace).await,
+            Err(_) => return false,
+        },
+        () = shutdown.triggered() => return false,
+    };
+    let gone = matches!(&built, Err(error) if error.code() == Code::NamespaceNotFound);
+    if let Err(error) = &built
+        && !gone
+    {
+        let now = namespace.shared.clock.monotonic_ms();
+        namespace.builder.job.backoff.note_failure(now);
+        namespace.shared.metrics.index_build.failures_total.inc();
+        namespace.shared.note_damage(error);
+        tracing::warn!(namespace = %namespace.name, error = %error.chain(), "index build failed");
+    }
+    // The same task handles retries and newly needed indexes.
+    let is_over = gone || shutdown.is_triggered() || !wants_index(namespace, &namespace.view());
+    namespace.builder.job.end_step(!is_over)
+}
+
+/// Builds all missing and corrupt index files sequentially.
+///
+/// Errors: the first corruption, once the other segments are done; any other error immediately. No documents are lost.
+async fn build_indexes(namespace: &Arc<Namespace>) -> Result<()> {
+    let mut tried: BTreeSet<SegmentId> = BTreeSet::new();
+    let (mut newest, mut damage) = (None, None);
+    if namespace.builder.suspects.any() {
+        // Another node may have replaced them.
+        namespace.current_view().await?;
+    }
+    while !namespace.shared.shutdown.is_triggered() {
+        let view = namespace.view();
+        let Some(target) = next_target(namespace, &view, &tried) else {
+            break;
+        };
+        tried.insert(target.segment.id);
+        match build_index(namespace, &target).await {
+            Ok(BuildOutcome::Done(state)) => newest = Some(state),
+            Ok(BuildOutcome::Nothing) => {}
+            Ok(BuildOutcome::Busy) => {
+                let now = namespace.shared.clock.monotonic_ms();
+                namespace
+                    .builder
+                    .job
+                    .backoff
+                    .until(now.saturating_add(again_ms(namespace)));
+                break;
+            }
+            Err(error) if error.kind() == ErrorKind::Corrupted => {
+                damage.get_or_insert(error);
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    if let Some(state) = newest {
+        put_manifest(namespace, &state).await;
+        consider_collection(namespace);
+    }
+    match damage {
+        Some(damage) => Err(damage),
+        None => {
+            namespace.builder.job.backoff.note_success();
+            Ok(())
+        }
+    }
+}
+
+/// Retry delay when another node holds the claim, in milliseconds.
+pub(super) fn again_ms(namespace: &Namespace) -> u64 {
+    namespace.shared.options.claim_patience_ms.max(POLL_MS)
+}
+
+/// Returns the next untried segment, suspects first.
+fn next_target(
+    namespace: &Namespace,
+    view: &View,
+    tried: &BTreeSet<SegmentId>,
+) -> Option<BuildTarget> {
+    let suspects = namespace.builder.suspects.of(&view.state);
+    let mut suspects = suspects.into_iter().map(|segment| (segment, true));
+    let mut lacking = indexing::lacking(&view.state).map(|segment| (Arc::clone(segment), false));
+    let is_new = |(segment, _): &(Arc<Segment>, bool)| !tried.contains(&segment.id);
+    let found = suspects.find(is_new).or_else(|| lacking.find(is_new));
+    found.map(|(segment, is_suspect)| BuildTarget {
+        segment,
+        is_suspect,
+    })
+}
+
+pub(super) async fn build_index(
+    namespace: &Arc<Namespace>,
+    target: &BuildTarget,
+) -> Result<BuildOutcome> {
+    let shared = &namespace.shared;
+    let began_ms = shared.clock.monotonic_ms();
+    let segment = &target.segment;
+    let id = segment.id;
+    if target.is_suspect && !is_index_damaged(namespace, segment).await? {
+        return Ok(BuildOutcome::Nothing);
+    }
+    if is_claimed(namespace, ClaimKind::IndexBuild).await? {
+        return Ok(BuildOutcome::Busy);
+    }
+    // Surface read errors before claiming: a failure after that costs two slots.
+    let documents = match read_documents(namespace, segment).await {
+        Err(error) if is_missing(&error) => match namespace.gone(error).await? {
+            MissingObject::Lost(damage) => return Err(damage),
+            MissingObject::Replaced(_) => return Ok(BuildOutcome::Nothing),
+        },
+        read => read?,
+    };
+    let claimed = acquire_claim(namespace, ClaimKind::IndexBuild, |log| {
+        !target.is_wanted(&log.state)
+    });
+    let (claim, view) = match claimed.await? {
+        ClaimOutcome::Nothing(_) => return Ok(BuildOutcome::Nothing),
+        ClaimOutcome::Busy => return Ok(BuildOutcome::Busy),
+        ClaimOutcome::Ours(claim, view) => (claim, view),
+    };
+    let built = match view.state.segment(id) {
+        Some(segment) => build_under(namespace, claim, segment, &view, documents).await,
+        None => Err(discarded(namespace, "its segment is gone")),
+    };
+    if built.is_err() {
+        abort_claim(namespace, ClaimKind::IndexBuild, claim).await;
+        // Merged meanwhile: the output has all indexes required at that time.
+        if namespace.view().state.segment(id).is_none() {
+            return Ok(BuildOutcome::Nothing);
+        }
+    }
+    let state = built?;
+    if target.is_suspect {
+        note_repaired(namespace, segment);
+    }
+    let elapsed_ms = shared.clock.monotonic_ms().saturating_sub(began_ms);
+    let metrics = &shared.metrics.index_build;
+    metrics.seconds.observe(elapsed_ms as f64 / 1_000.0);
+    metrics.rows_total.inc_by(segment.rows);
+    tracing::debug!(namespace = %namespace.name, segment = %id, "index built");
+    Ok(BuildOutcome::Done(state))
+}
+
+/// Builds, uploads and commits an index file under a claim.
+async fn build_under(
+    namespace: &Arc<Namespace>,
+    claim: WalSeq,
+    segment: &Arc<Segment>,
+    view: &View,
+    documents: Bytes,
+) -> Result<Arc<State>> {
+    let key = path::segment_index(namespace.id(), claim, 0);
+    let shared = clusters_to_share(namespace, view, segment.rows).await;
+    let work = {
+        let (segment, schema) = (Arc::clone(segment), Arc::clone(&view.schema));
+        let key = key.clone();
+        move || {
+            let built = codec::reindex(&segment, &documents, &schema, &shared)?;
+            let index = codec::object_ref(key, &built.index);
+            Ok::<_, Error>((built, index))
+        }
+    };
+    let (built, index) = namespace.shared.compute.run_background(work).await??;
+    let RebuiltIndex {
+        index: file,
+        footer,
+        stats,
+        unindexed,
+        texts,
+    } = built;
+    put_new(namespace, &key, file).await?;
+    let built = Box::new(IndexUpdate {
+        segment: segment.id,
+        base: segment.index.path.clone(),
+        index,
+        footer,
+        stats,
+        unindexed,
+        texts: Some(texts),
+    });
+    let entry = Entry::IndexBuild { claim, built };
+    let committed = commit_claimed(namespace, claim, entry).await?;
+    committed.map_err(|reason| discarded(namespace, reason))
+}
+
+/// Reads a segment's whole document file and verifies its hash.
+async fn read_documents(namespace: &Namespace, segment: &Arc<Segment>) -> Result<Bytes> {
+    let file = &segment.parquet;
+    let mut reads = 0;
+    loop {
+        let found = namespace.shared.bucket.get(&file.path).await?.into_bytes();
+        let bytes = found.ok_or_else(|| missing(&file.path))?;
+        let (proved, expected) = (bytes.clone(), file.clone());
+        let prove = move || codec::verify_object(&expected, &proved);
+        let proved = namespace.shared.compute.run_background(prove).await?;
+        reads += 1;
+        match proved {
+            Ok(()) => return Ok(bytes),
+            Err(error) if reads == READS_MAX => return Err(error),
+            Err(_) => {}
+        }
+    }
+}
+
+fn discarded(namespace: &Namespace, reason: &str) -> Error {
+    Error::unavailable(format!(
+        "index build of namespace `{}` was discarded: {reason}",
+        namespace.name
+    ))
+}

@@ -1,0 +1,83 @@
+//! Writing, listing and retention of manifests.
+
+use std::sync::Arc;
+
+use crate::error::{Error, ErrorKind, Result};
+use crate::format::path;
+use crate::lsm::{State, truncate};
+use crate::manifest::{self, WriteStatus};
+use crate::namespace::Namespace;
+use crate::store::ListEntry;
+use crate::types::{Timestamp, WalSeq};
+
+/// Writes a manifest. Failures are only logged, since the log is authoritative.
+pub(crate) async fn put_manifest(namespace: &Namespace, state: &State) {
+    match manifest::write(
+        &*namespace.shared.bucket,
+        namespace.id(),
+        &namespace.name,
+        state,
+    )
+    .await
+    {
+        Ok(WriteStatus::Done) => {}
+        Ok(WriteStatus::Diverged) => namespace.shared.metrics.wal.divergence_alarms_total.inc(),
+        Err(error) => {
+            tracing::warn!(namespace = %namespace.name, error = %error.chain(), "manifest was not written");
+        }
+    }
+}
+
+/// Lists all manifests with their write times, newest first.
+pub(crate) async fn list_manifests(namespace: &Namespace) -> Result<Vec<(WalSeq, Timestamp)>> {
+    let prefix = path::manifest_prefix(namespace.id());
+    let listed = namespace.shared.bucket.list(&prefix, None, None).await?;
+    let manifest = |listed: ListEntry| match path::parse_manifest(namespace.id(), &listed.key) {
+        Ok(seq) => Some((seq, listed.last_modified)),
+        Err(error) => skip_unrecognized(namespace, &error),
+    };
+    Ok(listed.into_iter().filter_map(manifest).collect())
+}
+
+/// Returns the listed manifests that history retention keeps.
+pub(super) async fn retained_manifests(
+    namespace: &Namespace,
+    listed: &[(WalSeq, Timestamp)],
+) -> Result<Vec<WalSeq>> {
+    let history_ms = namespace.shared.options.history_ms;
+    let now = match history_ms {
+        0 => Timestamp(0),
+        _ => namespace.shared.store_time_or_own().await?,
+    };
+    Ok(truncate::retained(listed, now, history_ms))
+}
+
+/// Loads a manifest. Returns `None` if it is missing or corrupt.
+pub(super) async fn load_manifest(namespace: &Namespace, seq: WalSeq) -> Result<Option<State>> {
+    match manifest::load_at(&*namespace.shared.bucket, namespace.id(), seq).await {
+        Err(error) if error.kind() == ErrorKind::Corrupted => {
+            namespace.shared.note_damage(&error);
+            Ok(None)
+        }
+        loaded => loaded,
+    }
+}
+
+/// Deletes the manifests in `seqs` that an applied truncation has released.
+pub(super) async fn delete_manifests(
+    namespace: &Namespace,
+    seqs: impl Iterator<Item = WalSeq>,
+) -> Result<()> {
+    let state = Arc::clone(&namespace.view().state);
+    for seq in seqs.filter(|seq| state.has_released(*seq)) {
+        let key = path::manifest(namespace.id(), seq);
+        namespace.shared.bucket.delete(&key).await?;
+    }
+    Ok(())
+}
+
+/// Logs and skips an unrecognized object, so that it does not block cleanup.
+pub(super) fn skip_unrecognized<T>(namespace: &Namespace, error: &Error) -> Option<T> {
+    tracing::warn!(namespace = %namespace.name, error = %error.chain(), "skipping unrecognized object");
+    None
+}

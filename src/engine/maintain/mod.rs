@@ -1,0 +1,78 @@
+//! Maintenance of a namespace: flushes, merges, index builds, log truncation and garbage collection.
+//!
+//! Owns: when background work starts, its claims and its commits. Must not know: names, queries, write requests.
+//! Read `after_commit` first, then `flush.rs` and `claims.rs`.
+
+mod claims;
+mod clusters;
+mod collect;
+mod commit;
+mod compact;
+mod flush;
+mod index_build;
+mod job;
+mod manifests;
+mod suspects;
+mod truncate;
+mod upload;
+
+use std::sync::Arc;
+
+use self::compact::{consider_compaction, consider_compaction_later};
+use self::flush::consider_flush;
+use self::index_build::consider_index_build;
+use crate::namespace::{DueAfterCommit, DueOnRead, Namespace, View};
+
+pub(crate) use self::claims::{ClaimOutcome, abort_claim, acquire_claim};
+pub(crate) use self::clusters::clusters_to_share;
+pub use self::collect::GcReport;
+pub(crate) use self::collect::{collect, collect_soon, consider_collection};
+pub(crate) use self::commit::{append_plain, commit_alone, commit_decided};
+pub use self::compact::CompactionReport;
+pub(crate) use self::compact::{MergePause, compact, pause_merges};
+pub use self::flush::FlushOutcome;
+pub(crate) use self::flush::{
+    flush, flush_and_hold, flush_for_a_watcher, flush_soon, flush_unless_running,
+};
+pub(crate) use self::manifests::put_manifest;
+pub(crate) use self::suspects::{consider_repair, rebuild_if_corrupt};
+pub(crate) use self::truncate::{clean_log, clean_rest, delete_blocks_below, log_grace_ms};
+pub(crate) use self::upload::{place_deletions, upload_segment};
+#[cfg(test)]
+pub(crate) use self::{commit::commit_claimed, manifests::list_manifests};
+
+/// Starts the work that a commit left due. Call it before the next await, so that cancellation cannot skip it.
+pub(crate) fn after_commit(namespace: &Arc<Namespace>, due: DueAfterCommit) {
+    let shared = &namespace.shared;
+    let Some(view) = due.view else {
+        return;
+    };
+    if due.flush {
+        consider_flush(namespace, &view);
+    }
+    start_upkeep(namespace, &view);
+    if due.manifest {
+        // A manifest only shortens the next open, so the commit does not wait for it.
+        let (handle, state) = (Arc::clone(namespace), Arc::clone(&view.state));
+        shared
+            .tasks
+            .spawn(async move { put_manifest(&handle, &state).await });
+    }
+}
+
+/// Starts the work that a read reports as due.
+pub(crate) fn on_read(namespace: &Arc<Namespace>, due: DueOnRead<'_>) {
+    match due {
+        DueOnRead::Upkeep(view) => {
+            consider_index_build(namespace, view);
+            consider_compaction_later(namespace, view);
+        }
+        DueOnRead::Repair(error) => consider_repair(namespace, error),
+    }
+}
+
+/// Starts the index builds and merges that a view needs.
+pub(crate) fn start_upkeep(namespace: &Arc<Namespace>, view: &View) {
+    consider_index_build(namespace, view);
+    consider_compaction(namespace, view);
+}

@@ -1,0 +1,138 @@
+//! Index repair: a file that fails a read becomes suspect, is verified, and is rebuilt if corrupt.
+//!
+//! A false alarm costs only one full read. A file that does not match the state is replaced by a new file and a log entry,
+//! never overwritten. `index_build.rs` does the build.
+
+use std::sync::Arc;
+
+use futures::FutureExt;
+
+use super::index_build::{BuildOutcome, BuildTarget, again_ms, build_index, consider_index_build};
+use super::manifests::put_manifest;
+use crate::error::{Error, ErrorKind, Result};
+use crate::format::segment::{self as codec, Footer};
+use crate::lsm::Segment;
+use crate::namespace::{MissingObject, Namespace, is_missing};
+use crate::runtime::clock::sleep_ms;
+use crate::segment::missing;
+
+/// Time for which a verified index file is not suspected again, in milliseconds.
+const WHOLE_MS: u64 = 60 * 1_000;
+/// Read attempts before a file is declared corrupt, since corruption may happen in transit.
+const READS_MAX: u32 = 2;
+/// Attempts of a manual repair while another node holds the claim.
+const REBUILD_TRIES_MAX: u32 = 3;
+
+/// Schedules a rebuild if `error` names a live segment's index file as unreadable. Returns immediately.
+pub(crate) fn consider_repair(namespace: &Arc<Namespace>, error: &Error) {
+    if error.kind() != ErrorKind::Corrupted && !is_missing(error) {
+        return;
+    }
+    let Some(object) = error.object() else {
+        return;
+    };
+    let view = namespace.view();
+    let mut segments = view.state.segments.iter();
+    let Some(segment) = segments.find(|segment| segment.index.path == object) else {
+        return;
+    };
+    let now = namespace.shared.clock.monotonic_ms();
+    if namespace.builder.suspects.add(segment, now) {
+        consider_index_build(namespace, &view);
+    }
+}
+
+/// Whether a suspect index file is corrupt or missing. If so, logs and marks it. Errors: `Unavailable`.
+pub(super) async fn is_index_damaged(
+    namespace: &Namespace,
+    segment: &Arc<Segment>,
+) -> Result<bool> {
+    let found = damage_of_index(namespace, segment).await?;
+    match &found {
+        Some(damage) => namespace.shared.note_damage(damage),
+        None => {
+            let now = namespace.shared.clock.monotonic_ms();
+            let until_ms = now.saturating_add(WHOLE_MS);
+            namespace.builder.suspects.clear_for(segment, until_ms);
+        }
+    }
+    Ok(found.is_some())
+}
+
+async fn damage_of_index(namespace: &Namespace, segment: &Arc<Segment>) -> Result<Option<Error>> {
+    let file = &segment.index;
+    let mut reads = 0;
+    loop {
+        let found = namespace.shared.bucket.get(&file.path).await?.into_bytes();
+        reads += 1;
+        let Some(bytes) = found else {
+            return Ok(match namespace.gone(missing(&file.path)).await? {
+                MissingObject::Lost(damage) => Some(damage),
+                MissingObject::Replaced(_) => None,
+            });
+        };
+        let segment = Arc::clone(segment);
+        let prove = move || {
+            let file = &segment.index;
+            codec::verify_object(file, &bytes)?;
+            let start = usize::try_from(segment.footer.offset).unwrap_or(usize::MAX);
+            let footer = bytes.get(start..).unwrap_or_default();
+            Footer::open(&file.path, &segment.footer, footer).map(drop)
+        };
+        match namespace.shared.compute.run_background(prove).await? {
+            Ok(()) => return Ok(None),
+            Err(error) if reads < READS_MAX => {
+                tracing::debug!(namespace = %namespace.name, error = %error.chain(), "verification failed, rereading index");
+            }
+            Err(error) if error.kind() == ErrorKind::Corrupted => return Ok(Some(error)),
+            Err(error) => return Err(error),
+        }
+    }
+}
+
+/// Records that a segment's corrupt index file was replaced.
+pub(super) fn note_repaired(namespace: &Namespace, damaged: &Segment) {
+    namespace.builder.suspects.clear(damaged);
+    namespace.compactor.forget_damaged(damaged.id);
+    namespace.shared.metrics.index_build.repairs_total.inc();
+    tracing::warn!(
+        namespace = %namespace.name,
+        segment = %damaged.id,
+        object_key = %damaged.index.path,
+        "rebuilt unreadable index from the documents"
+    );
+}
+
+/// Rebuilds an index file if it is corrupt and still referenced. Returns whether it did.
+///
+/// Errors: `Corrupted` if the documents are corrupt too; `Unavailable`, also if another node holds the claim.
+pub(crate) async fn rebuild_if_corrupt(namespace: &Arc<Namespace>, index: &str) -> Result<bool> {
+    let turn = namespace.shared.index_builds.acquire().await;
+    let _turn = turn.map_err(|_| Error::unavailable("the server is shutting down"))?;
+    for looks in 0..REBUILD_TRIES_MAX {
+        if looks > 0 {
+            sleep_ms(again_ms(namespace)).await;
+        }
+        let view = namespace.current_view().await?;
+        let mut segments = view.state.segments.iter();
+        let Some(segment) = segments.find(|segment| segment.index.path == index) else {
+            return Ok(false);
+        };
+        let target = BuildTarget {
+            segment: Arc::clone(segment),
+            is_suspect: true,
+        };
+        match build_index(namespace, &target).boxed().await? {
+            BuildOutcome::Done(state) => {
+                put_manifest(namespace, &state).await;
+                return Ok(true);
+            }
+            BuildOutcome::Nothing => return Ok(false),
+            BuildOutcome::Busy => {}
+        }
+    }
+    Err(Error::unavailable(format!(
+        "an index of namespace `{}` is being built by another node",
+        namespace.name
+    )))
+}

@@ -1,0 +1,216 @@
+//! Log truncation: slots covered by segments and retained manifests never need replaying.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::commit::append_plain;
+use super::manifests::{
+    delete_manifests, list_manifests, load_manifest, retained_manifests, skip_unrecognized,
+};
+use crate::error::{Error, Result};
+use crate::format::path;
+use crate::lsm::truncate::{self, MANIFESTS_KEPT};
+use crate::lsm::{Entry, State};
+use crate::namespace::{AppendAttempt, Namespace, Shared};
+use crate::runtime::{FailPoint, failpoint};
+use crate::store::{GetOutcome, ListEntry, StoreKind};
+use crate::types::{NamespaceId, SlotName, WalSeq};
+
+/// Grace period between truncating and deleting slots on HTTP stores, in milliseconds on the store's clock. Longer than any
+/// node trusts a freshness proof.
+const LOG_GRACE_MS: i64 = 60 * 60 * 1_000;
+/// The grace period on Azure, where a request stays valid as long as its token: up to 28 hours.
+const AZURE_LOG_GRACE_MS: i64 = 30 * LOG_GRACE_MS;
+/// Maximum floor markers per grace period. Floors raised in quicker succession share a marker.
+const FLOOR_MARKS: i64 = 60;
+/// Manifests released per truncation if no block is. An entry for each would cost more than it saves.
+const MANIFESTS_AT_ONCE: usize = 8;
+
+/// Truncates the log as far as retained manifests allow and deletes obsolete objects. Failures are only logged: the
+/// next flush retries.
+pub(crate) async fn clean_log(namespace: &Arc<Namespace>) {
+    if let Err(error) = truncate_log(namespace, MANIFESTS_AT_ONCE).await {
+        tracing::warn!(namespace = %namespace.name, error = %error.chain(), "log cleanup failed");
+    }
+}
+
+/// Deletes objects that the last flush left because of the grace period, history retention or a crash, since an idle
+/// namespace never flushes again. Costs at most one request if there is nothing to do.
+pub(crate) async fn clean_rest(namespace: &Arc<Namespace>, state: &State) -> Result<()> {
+    let bucket = &*namespace.shared.bucket;
+    let keep_blocks = namespace.shared.options.keep_blocks;
+    let alone = std::slice::from_ref(state);
+    if truncate::floor_below(alone, state, keep_blocks).is_some_and(|floor| floor >= state.floor) {
+        return truncate_log(namespace, MANIFESTS_AT_ONCE).await;
+    }
+    if state.floor == 0 {
+        return Ok(());
+    }
+    let prefix = path::wal_prefix(namespace.id());
+    let first = bucket.list(&prefix, None, Some(1)).await?;
+    let first = first
+        .first()
+        .and_then(|listed| path::parse_slot(namespace.id(), &listed.key).ok());
+    match first {
+        Some(slot) if slot.block < state.floor => truncate_log(namespace, MANIFESTS_AT_ONCE).await,
+        _ => Ok(()),
+    }
+}
+
+/// Like `clean_log`. Releases at least `at_once` manifests at a time, since each truncation costs a slot.
+pub(super) async fn truncate_log(namespace: &Arc<Namespace>, at_once: usize) -> Result<()> {
+    let listed = list_manifests(namespace).await?;
+    let mut protected = Vec::with_capacity(MANIFESTS_KEPT + 1);
+    for (seq, _) in &listed {
+        protected.extend(load_manifest(namespace, *seq).await?);
+        if protected.len() == MANIFESTS_KEPT {
+            break;
+        }
+    }
+    let [newest, second] = protected.as_slice() else {
+        return Ok(());
+    };
+    let (newest, second) = (newest.seq, second.seq);
+    let mut retained = retained_manifests(namespace, &listed).await?;
+    // The manifests in between need no more of the log than the oldest does.
+    while let Some(oldest) = retained.last().filter(|oldest| **oldest < second) {
+        if let Some(oldest) = load_manifest(namespace, *oldest).await? {
+            protected.push(oldest);
+            break;
+        }
+        retained.pop();
+    }
+    let mut retained: BTreeSet<WalSeq> = retained.into_iter().collect();
+    retained.extend([newest, second]);
+    let before = listed.iter().map(|(seq, _)| *seq);
+    let before = before.filter(|seq| *seq < second && !retained.contains(seq));
+    let before: Vec<WalSeq> = before.collect();
+    let floor = append_truncation(namespace, &protected, &retained, &before, at_once);
+    let floor = floor.await?;
+    delete_manifests(namespace, before.into_iter()).await?;
+    match floor_past_grace(namespace, floor).await? {
+        0 => Ok(()),
+        past => delete_blocks_below(&namespace.shared, namespace.id(), past)
+            .await
+            .map(drop),
+    }
+}
+
+/// Appends a truncation if blocks or enough manifests can be released. Returns the first retained block.
+async fn append_truncation(
+    namespace: &Arc<Namespace>,
+    protected: &[State],
+    retained: &BTreeSet<WalSeq>,
+    before: &[WalSeq],
+    at_once: usize,
+) -> Result<u64> {
+    let mut guard = namespace.lock_log().await;
+    let log = guard.live().await?;
+    let (state, keep_blocks) = (Arc::clone(&log.state), namespace.shared.options.keep_blocks);
+    let floor = truncate::floor_below(protected, &state, keep_blocks);
+    let floor = floor.filter(|floor| *floor >= state.floor);
+    let n_given_up = before.iter().filter(|seq| state.retains(**seq)).count();
+    if floor.is_none() && n_given_up < at_once {
+        return Ok(state.floor);
+    }
+    let retained = retained.iter().copied().collect();
+    let entry = Entry::Truncate { floor, retained };
+    match append_plain(namespace, &mut guard, entry).await? {
+        // The next flush tries again.
+        AppendAttempt::Again => Ok(state.floor),
+        AppendAttempt::Committed(..) => Ok(namespace.view().state.floor),
+    }
+}
+
+/// Returns the highest floor older than the grace period, or 0. `floor` is the current floor.
+///
+/// A floor's age comes from its marker, whose key holds the store's time, so no node has to keep running or keep the
+/// namespace open meanwhile. Each floor has its own marker: if a new floor restarted the wait, a busy log would never
+/// shrink.
+async fn floor_past_grace(namespace: &Namespace, floor: u64) -> Result<u64> {
+    let bucket = &*namespace.shared.bucket;
+    if bucket.kind() != StoreKind::Http || floor == 0 {
+        return Ok(floor);
+    }
+    // Read the clock after the floor was decided, so that no marker predates its floor.
+    let Some(now) = namespace.shared.store_time().await? else {
+        return Ok(0);
+    };
+    let prefix = path::floor_prefix(namespace.id());
+    let listed = bucket.list(&prefix, None, None).await?;
+    let mark = |listed: ListEntry| match path::parse_floor(namespace.id(), &listed.key) {
+        Ok((mark, since)) => Some((mark, now.0.saturating_sub(since.0), listed.key)),
+        Err(error) => skip_unrecognized(namespace, &error),
+    };
+    let marks: Vec<(u64, i64, String)> = listed.into_iter().filter_map(mark).collect();
+    let (newest, grace_ms) = (marks.last(), log_grace_ms(&namespace.shared));
+    if newest.is_none_or(|(newest, age_ms, _)| *newest < floor && *age_ms >= grace_ms / FLOOR_MARKS)
+    {
+        // If the marker is not created, the next flush retries.
+        let key = path::floor(namespace.id(), floor, now);
+        bucket.create(&key, Bytes::new()).await?;
+    }
+    let standing = |(mark, age_ms, _): &&(u64, i64, String)| *mark <= floor && *age_ms >= grace_ms;
+    let past = marks.iter().rev().find(standing);
+    let past = past.map_or(0, |(mark, ..)| *mark);
+    for (_, _, key) in marks.iter().filter(|(mark, ..)| *mark < past) {
+        bucket.delete(key).await?;
+    }
+    Ok(past)
+}
+
+/// The grace period of truncated slots on an HTTP store.
+pub(crate) fn log_grace_ms(shared: &Shared) -> i64 {
+    if shared.bucket.url().starts_with("az://") {
+        AZURE_LOG_GRACE_MS
+    } else {
+        LOG_GRACE_MS
+    }
+}
+
+/// Deletes blocks in ascending order and returns the number of slots deleted. Each head is confirmed gone before the
+/// rest of its block, so an existing head proves that no later slot has been deleted.
+pub(crate) async fn delete_blocks_below(
+    shared: &Shared,
+    id: NamespaceId,
+    floor: u64,
+) -> Result<u64> {
+    let bucket = &*shared.bucket;
+    let prefix = path::wal_prefix(id);
+    let mut blocks: BTreeMap<u64, Vec<String>> = BTreeMap::new();
+    for listed in bucket.list(&prefix, None, None).await? {
+        let slot = match path::parse_slot(id, &listed.key) {
+            Ok(slot) => slot,
+            Err(error) => {
+                tracing::warn!(namespace_id = %id, error = %error.chain(), "skipping unrecognized object");
+                continue;
+            }
+        };
+        if slot.block >= floor {
+            break;
+        }
+        blocks.entry(slot.block).or_default().push(listed.key);
+    }
+    let mut n_deleted = 0;
+    for (block, keys) in blocks {
+        let head = path::slot(id, SlotName { block, idx: 0 });
+        bucket.delete(&head).await?;
+        if let GetOutcome::Found(_) = bucket.get_range(&head, 0..1).await? {
+            return Ok(n_deleted);
+        }
+        let deleting = failpoint::reach(FailPoint::T2);
+        if deleting.before().await.is_some() {
+            return Err(Error::unavailable("failpoint t2"));
+        }
+        for key in keys.iter().filter(|key| **key != head) {
+            bucket.delete(key).await?;
+        }
+        n_deleted += keys.len() as u64;
+        if deleting.after().await.is_some() {
+            return Err(Error::outcome_unknown("failpoint t2"));
+        }
+    }
+    Ok(n_deleted)
+}

@@ -1,0 +1,126 @@
+//! Uploads that precede the commit of a flush, merge or index build, keyed by the claim's unique seq.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::future;
+use roaring::RoaringBitmap;
+
+use super::clusters::clusters_to_share;
+use crate::error::{Error, Result};
+use crate::format::segment::{self as codec, SealedSegment};
+use crate::format::{deletions, path};
+use crate::lsm::{BitmapLocation, DeletionUpdate, Deletions, Segment, SegmentId};
+use crate::namespace::{Namespace, SegmentDeletes, View};
+use crate::runtime::{FailPoint, failpoint};
+use crate::store::{Ownership, create_once};
+use crate::types::{ObjectRef, WalSeq};
+
+/// Seals the rows of a view's tail. Returns `None` if it has no live rows.
+pub(super) async fn seal_tail(
+    namespace: &Namespace,
+    view: &Arc<View>,
+) -> Result<Option<SealedSegment>> {
+    let shared = clusters_to_share(namespace, view, view.tail.live_rows).await;
+    let schema = namespace.shared.options.stored(&view.schema);
+    let view = Arc::clone(view);
+    let work = move || {
+        let rows = view.tail.visible()?;
+        let n_rows: usize = rows.iter().map(|batch| batch.num_rows()).sum();
+        match n_rows {
+            0 => Ok(None),
+            _ => codec::seal_with_clusters(&rows, &schema, &shared).map(Some),
+        }
+    };
+    namespace.shared.compute.run_background(work).await?
+}
+
+/// Uploads a segment; `point` encloses the index file.
+pub(crate) async fn upload_segment(
+    namespace: &Namespace,
+    claim: WalSeq,
+    n: u32,
+    sealed: SealedSegment,
+    point: FailPoint,
+) -> Result<Segment> {
+    let parquet = path::segment_parquet(namespace.id(), claim, n);
+    let index = path::segment_index(namespace.id(), claim, n);
+    let reference = |path: &str, file: &Bytes, hash| ObjectRef {
+        path: path.to_owned(),
+        bytes: file.len() as u64,
+        hash,
+    };
+    let references = (
+        reference(&parquet, &sealed.parquet, sealed.hashes[0]),
+        reference(&index, &sealed.index, sealed.hashes[1]),
+    );
+    let documents = put_new(namespace, &parquet, sealed.parquet);
+    let derived = async {
+        let uploading = failpoint::reach(point);
+        if uploading.before().await.is_some() {
+            return Err(Error::unavailable("failpoint of an upload"));
+        }
+        put_new(namespace, &index, sealed.index).await?;
+        match uploading.after().await {
+            Some(_) => Err(Error::outcome_unknown("failpoint of an upload")),
+            None => Ok(()),
+        }
+    };
+    future::try_join(documents, derived).await?;
+    Ok(Segment {
+        id: SegmentId { claim, n },
+        parquet: references.0,
+        index: references.1,
+        footer: sealed.footer,
+        rows: sealed.rows,
+        logical_bytes: sealed.logical_bytes,
+        stats: sealed.stats,
+        unindexed: sealed.unindexed,
+        texts: Some(sealed.texts),
+        deletions: Deletions::default(),
+    })
+}
+
+pub(crate) async fn place_deletions(
+    namespace: &Namespace,
+    claim: WalSeq,
+    attempt: u32,
+    changed: SegmentDeletes,
+) -> Result<DeletionUpdate> {
+    let bitmap = place_bitmap(namespace, claim, attempt, &changed.rows).await?;
+    Ok(DeletionUpdate {
+        segment: changed.segment,
+        base: changed.base,
+        rows: changed.rows.len(),
+        bitmap,
+    })
+}
+
+/// Inlines a small bitmap in the log, or uploads a large one under `claim` and `attempt`.
+pub(super) async fn place_bitmap(
+    namespace: &Namespace,
+    claim: WalSeq,
+    attempt: u32,
+    rows: &RoaringBitmap,
+) -> Result<BitmapLocation> {
+    let bitmap = deletions::encode(rows);
+    if bitmap.len() <= deletions::INLINE_BYTES_MAX {
+        return Ok(BitmapLocation::Inline(deletions::to_text(&bitmap)));
+    }
+    let key = path::deletions(namespace.id(), claim, attempt);
+    let object = Bytes::from(deletions::seal(&bitmap));
+    let reference: ObjectRef = codec::object_ref(key.clone(), &object);
+    put_new(namespace, &key, object).await?;
+    Ok(BitmapLocation::Stored(reference))
+}
+
+/// Uploads an object that only this claim may write.
+pub(super) async fn put_new(namespace: &Namespace, key: &str, bytes: Bytes) -> Result<()> {
+    let uploaded = create_once(&*namespace.shared.bucket, key, bytes).await?;
+    match uploaded {
+        Ownership::Ours => Ok(()),
+        Ownership::Other(_) => Err(Error::corrupted(format!(
+            "object `{key}` already exists: expected its claim to be the only writer"
+        ))),
+    }
+}

@@ -1,0 +1,219 @@
+//! Appending one entry to the log, and resolving its outcome after a lost slot or a truncation.
+
+use std::sync::Arc;
+
+use futures::FutureExt;
+
+use super::due::DueAfterCommit;
+use super::log::{Log, LogGuard};
+use crate::error::{Error, ErrorKind, Result};
+use crate::format::wal::Body;
+use crate::format::{Effects, Slot, path};
+use crate::lsm::entry::Id16;
+use crate::lsm::state::{BatchStatus, Lifecycle};
+use crate::lsm::{Anchor, ApplyOutcome, Entry, State};
+use crate::runtime::{FailPoint, failpoint};
+use crate::types::{SlotName, WalSeq};
+use crate::wal::AppendStatus;
+
+/// Slots of at least this size are evicted from the page cache once committed: their rows are in memory, and only a node that
+/// opens or catches up reads them again.
+const EVICT_FROM_BYTES: usize = 64 << 10;
+
+/// An append attempt whose outcome is known.
+pub(crate) enum AppendAttempt {
+    Committed(WalSeq, ApplyOutcome),
+    /// The entry is definitely not in the log: evaluate again against the current state.
+    Again,
+}
+
+impl LogGuard<'_> {
+    /// Appends one entry after the log's state and applies it. Also returns the background work that is due.
+    ///
+    /// `batch` identifies the entry if the log is truncated concurrently; without it, the outcome is then unknown. Errors:
+    /// `Unavailable` if nothing was written (the log stays valid); `OutcomeUnknown` (the log is discarded and reopened on next
+    /// use).
+    pub(crate) async fn append(
+        &mut self,
+        batch: Option<Id16>,
+        entry: Entry,
+        effects: Effects,
+        mut body: Body,
+    ) -> Result<(AppendAttempt, DueAfterCommit)> {
+        let namespace = self.namespace;
+        let mut due = DueAfterCommit::default();
+        if namespace.is_stopped() {
+            // The state after an unreadable slot is unknown, so send nothing.
+            self.catch_up().await?;
+            return Ok((AppendAttempt::Again, due));
+        }
+        let mut log = self.take().await?;
+        let (from, anchor) = (log.state.seq.next(), log.state.anchor());
+        let appended = namespace
+            .wal
+            .append(&log.state, &mut body, &mut log.proof)
+            .await;
+        namespace.shared.writable.note(&appended, body.len());
+        let attempt = match appended {
+            Ok(AppendStatus::Committed(header)) => {
+                if body.len() >= EVICT_FROM_BYTES {
+                    self.evict_hint(header.slot);
+                }
+                let mut state = (*log.state).clone();
+                let applied = state.apply(&header, &entry)?;
+                let committed = Slot {
+                    header,
+                    entry,
+                    effects,
+                };
+                if let Err(error) = self.apply(log, state, committed, applied, &mut due).await {
+                    // The commit is durable and visible to strong reads. Only the in-memory state is stale, and it is reloaded on
+                    // next use.
+                    let (namespace, error) = (&namespace.name, error.chain());
+                    tracing::error!(%namespace, seq = %header.seq, error, "failed to apply commit in memory");
+                }
+                AppendAttempt::Committed(header.seq, applied)
+            }
+            Ok(AppendStatus::Lost) => {
+                namespace.shared.metrics.wal.lost_slots_total.inc();
+                self.keep(log);
+                self.resolve_lost_slot(batch, from, anchor).boxed().await?
+            }
+            Ok(AppendStatus::Reopen) => {
+                namespace.shared.metrics.wal.anchor_failures_total.inc();
+                self.look_up(batch, from).await?
+            }
+            Err(error) if error.kind() == ErrorKind::OutcomeUnknown => {
+                if batch.is_some() {
+                    namespace.note_maybe_dirty(log.state.flushed_seq);
+                }
+                return Err(error);
+            }
+            Err(error) => {
+                self.keep(log);
+                return Err(error);
+            }
+        };
+        Ok((attempt, due))
+    }
+
+    /// Catches up after a lost slot. The loss proves the batch absent only if the log was not truncated: a void slot in a
+    /// truncated block may hide our own commit whose response was lost.
+    async fn resolve_lost_slot(
+        &mut self,
+        batch: Option<Id16>,
+        from: WalSeq,
+        anchor: Anchor,
+    ) -> Result<AppendAttempt> {
+        match self.catch_up().await {
+            Ok(caught_up) if caught_up.reopened => self.look_up(batch, from).await,
+            Ok(_) => Ok(AppendAttempt::Again),
+            // The slot is another writer's, and corrupt. The anchor holds, so the batch is not in the log.
+            Err(error)
+                if error.kind() == ErrorKind::Corrupted
+                    && matches!(self.namespace.wal.anchor_holds(anchor).await, Ok(true)) =>
+            {
+                Err(error)
+            }
+            Err(error) => Err(Error::outcome_unknown(
+                "a commit lost its slot and the log cannot be read",
+            )
+            .with_source(error)),
+        }
+    }
+
+    /// Hints that the store may evict a committed slot from the page cache.
+    fn evict_hint(&self, slot: SlotName) {
+        let shared = &self.namespace.shared;
+        let bucket = Arc::clone(&shared.bucket);
+        let key = path::slot(self.namespace.id(), slot);
+        shared
+            .tasks
+            .spawn(async move { bucket.evict_hint(&key).await });
+    }
+
+    /// Applies this node's own commit to its in-memory state and sets `due`. An error discards the log.
+    async fn apply(
+        &mut self,
+        mut log: Log,
+        state: State,
+        committed: Slot,
+        applied: ApplyOutcome,
+        due: &mut DueAfterCommit,
+    ) -> Result<()> {
+        let shared = &self.namespace.shared;
+        let applying = failpoint::reach(FailPoint::W5);
+        if applying.before().await.is_some() {
+            return Err(Error::internal("failpoint w5"));
+        }
+        let slot = committed.header.slot;
+        let brought_rows = matches!(committed.entry, Entry::Write(_));
+        let changed_segments =
+            matches!(committed.entry, Entry::Flush { .. } | Entry::Compact { .. });
+        log.adopt(Arc::new(state), &[(committed, applied)])?;
+        let view = self.namespace.publish(&log);
+        self.namespace.note_dirty(&view);
+        if changed_segments {
+            let n_segments = view.state.segments.len();
+            shared
+                .metrics
+                .compaction
+                .segments
+                .observe(n_segments as f64);
+        }
+        *due = DueAfterCommit {
+            view: Some(view),
+            // Not after a flush's own entries: a failing flush would keep triggering the next.
+            flush: brought_rows,
+            manifest: slot.idx == 0 && slot.block > 0,
+        };
+        if applying.after().await.is_some() {
+            return Err(Error::internal("failpoint w5"));
+        }
+        self.keep(log);
+        Ok(())
+    }
+
+    /// Reopens the log after a failed anchor check and looks for the batch in it.
+    async fn look_up(&mut self, batch: Option<Id16>, from: WalSeq) -> Result<AppendAttempt> {
+        let unknown = |error: Error| {
+            Error::outcome_unknown("the log was truncated during a commit and cannot be reopened")
+                .with_source(error)
+        };
+        let reopening = failpoint::reach_forced(FailPoint::W4);
+        if reopening.before().await.is_some() {
+            return Err(unknown(Error::unavailable("failpoint w4")));
+        }
+        let log = self.namespace.open_again().await.map_err(unknown)?;
+        // An error injected here only simulates the false alarm: the lookup must still find the batch.
+        let _ = reopening.after().await;
+        let disposition = batch.map_or(BatchStatus::Forgotten, |batch| {
+            log.state.find_batch(batch, from)
+        });
+        if log.state.life == Lifecycle::Reaped {
+            // The log had already been removed, so the slot just sent may be an orphan.
+            self.namespace.reap_again(&log.state);
+        }
+        self.namespace.publish(&log);
+        self.keep(log);
+        match disposition {
+            BatchStatus::Committed(seq) => {
+                Ok(AppendAttempt::Committed(seq, ApplyOutcome::Effective))
+            }
+            BatchStatus::Absent => Ok(AppendAttempt::Again),
+            BatchStatus::Forgotten => Err(Error::outcome_unknown(
+                "the log was truncated during a commit and no longer records its outcome",
+            )),
+        }
+    }
+}
+
+/// Fails if a commit was a no-op.
+pub(crate) fn ensure_effective(seq: WalSeq, applied: ApplyOutcome) -> Result<()> {
+    match applied {
+        ApplyOutcome::Effective => Ok(()),
+        ApplyOutcome::NoOp(reason) => Err(Error::internal(format!(
+            "commit {seq} had no effect: {reason}"
+        ))),
+    }
+}

@@ -1,0 +1,125 @@
+//! Tracking of unflushed rows.
+//!
+//! Commits note the namespaces in which they leave unflushed rows. The finder (`src/engine/background/`) publishes these notes as
+//! dirty hints.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use super::handle::Namespace;
+use super::view::View;
+use crate::lsm::state::Lifecycle;
+use crate::types::{NamespaceId, NamespaceName, WalSeq, limits};
+
+/// Timestamp sentinel for "no unflushed rows".
+const NEVER: u64 = u64::MAX;
+
+/// A namespace in which this node committed unflushed rows.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DirtyNote {
+    /// The namespace name.
+    pub name: NamespaceName,
+    /// Time it became dirty, in milliseconds on this node's monotonic clock. Negative if before startup.
+    pub since_ms: i64,
+    /// The flushed seq at that time. A later flush voids the note.
+    pub flushed: WalSeq,
+}
+
+/// Notes not yet taken by the finder.
+#[derive(Debug, Default)]
+pub(crate) struct DirtyNotes {
+    notes: Mutex<BTreeMap<NamespaceId, DirtyNote>>,
+    added: Notify,
+}
+
+impl DirtyNotes {
+    /// Resolves when a note is added. Cancel safe.
+    pub(crate) async fn added(&self) {
+        self.added.notified().await;
+    }
+
+    pub(crate) fn take(&self) -> BTreeMap<NamespaceId, DirtyNote> {
+        std::mem::take(&mut *self.notes.lock())
+    }
+
+    fn add(&self, id: NamespaceId, note: DirtyNote) {
+        let mut notes = self.notes.lock();
+        // Namespaces over the limit are left to the sweep.
+        if notes.len() < limits::DIRTY_NOTES_MAX || notes.contains_key(&id) {
+            notes.insert(id, note);
+            self.added.notify_one();
+        }
+    }
+}
+
+/// Dirty tracking for one namespace handle.
+#[derive(Debug)]
+pub(crate) struct DirtyTracker {
+    /// Time this node first saw unflushed rows, or `NEVER`.
+    since_ms: AtomicU64,
+    /// The flushed seq preceding those rows, plus one, or 0 if there are none. Older views cannot supply it, since views
+    /// share the tail's touched ids.
+    after: AtomicU64,
+    /// The flushed seq of the last note, plus one.
+    noted: AtomicU64,
+}
+
+impl Default for DirtyTracker {
+    fn default() -> Self {
+        Self {
+            since_ms: AtomicU64::new(NEVER),
+            after: AtomicU64::new(0),
+            noted: AtomicU64::new(0),
+        }
+    }
+}
+
+/// Returns the view's flushed seq if it has unflushed rows.
+pub(crate) fn waits_for(view: &View) -> Option<WalSeq> {
+    (view.state.life == Lifecycle::Live && view.tail.is_touched()).then_some(view.state.flushed_seq)
+}
+
+impl Namespace {
+    /// Tracks the age of unflushed rows as views are published.
+    pub(super) fn time_waiting(&self, view: &View) {
+        let after = waits_for(view).map_or(0, |flushed| flushed.0.saturating_add(1));
+        if self.waits.after.swap(after, Ordering::AcqRel) == after {
+            return;
+        }
+        let since_ms = match after {
+            0 => NEVER,
+            _ => self.shared.clock.monotonic_ms(),
+        };
+        self.waits.since_ms.store(since_ms, Ordering::Release);
+    }
+
+    pub(crate) fn waits_since_ms(&self) -> Option<u64> {
+        let since_ms = self.waits.since_ms.load(Ordering::Acquire);
+        (since_ms != NEVER).then_some(since_ms)
+    }
+
+    /// Records, once per flush, that this node committed unflushed rows. Makes no store requests.
+    pub(super) fn note_dirty(&self, view: &View) {
+        if let Some(flushed) = waits_for(view) {
+            self.note_maybe_dirty(flushed);
+        }
+    }
+
+    /// Like `note_dirty`, for a commit with an unknown outcome.
+    pub(super) fn note_maybe_dirty(&self, flushed: WalSeq) {
+        let noted = flushed.0.saturating_add(1);
+        if self.waits.noted.swap(noted, Ordering::AcqRel) == noted {
+            return;
+        }
+        let now = self.shared.clock.monotonic_ms();
+        let note = DirtyNote {
+            name: self.name.clone(),
+            since_ms: i64::try_from(now).unwrap_or(i64::MAX),
+            flushed,
+        };
+        self.shared.dirty.add(self.id(), note);
+    }
+}

@@ -1,0 +1,56 @@
+//! Markers that queue dropped namespaces for the reaper.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::handle::Namespace;
+use super::node::Shared;
+use crate::error::Result;
+use crate::format::path;
+use crate::lsm::State;
+use crate::store::create_once;
+use crate::types::{NamespaceId, Timestamp};
+
+/// Marker timestamps up to this value denote a purge, which has no grace period.
+const PURGED_MAX: Timestamp = Timestamp(1_000_000_000);
+
+/// Returns the timestamp for a purge marker. It encodes the last undelete, so that earlier markers do not apply.
+pub(crate) fn purged(state: &State) -> Timestamp {
+    Timestamp(i64::try_from(state.restored_by()).unwrap_or(i64::MAX)).min(PURGED_MAX)
+}
+
+/// Whether a marker timestamp denotes a purge.
+pub(crate) fn is_purge(since: Timestamp) -> bool {
+    since <= PURGED_MAX
+}
+
+impl Shared {
+    /// Marks an incarnation for the reaper: dropped now, or at `since`.
+    pub(crate) async fn mark_dropped(
+        &self,
+        id: NamespaceId,
+        since: Option<Timestamp>,
+    ) -> Result<()> {
+        let since = match since {
+            Some(since) => since,
+            None => self.store_time_or_own().await?,
+        };
+        create_once(&*self.bucket, &path::dropped(since, id), Bytes::new()).await?;
+        Ok(())
+    }
+}
+
+impl Namespace {
+    /// Marks a namespace whose `state` is already reaped for the reaper again.
+    pub(super) fn reap_again(&self, state: &State) {
+        let (shared, name) = (Arc::clone(&self.shared), self.name.clone());
+        let (id, since) = (self.id(), purged(state));
+        self.shared.tasks.spawn(async move {
+            if let Err(error) = shared.mark_dropped(id, Some(since)).await {
+                let error = error.chain();
+                tracing::warn!(namespace = %name, error, "namespace with a stray slot was not marked");
+            }
+        });
+    }
+}

@@ -1,0 +1,151 @@
+//! Freshness of reads: is the published view still the newest state?
+//!
+//! A probe serves all readers that arrived before it began; later ones wait for the next. `wal/probe.rs` issues the requests. The
+//! waiters poll the probe themselves: spawning a task would dominate the cost of a small query.
+//!
+//! A local disk responds immediately, so waking another thread costs more than the read. Each event loop then runs its own
+//! probes, and yields first so that its other requests can join.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::{self, ThreadId};
+
+use futures::FutureExt;
+use futures::future::{BoxFuture, Shared, WeakShared};
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
+
+use super::handle::Namespace;
+use super::view::View;
+use crate::error::{Code, Error, ErrorKind, Result};
+use crate::query::request::Consistency;
+use crate::runtime::defer::after_ready_tasks;
+use crate::store::StoreKind;
+use crate::store::count::RequestCounter;
+use crate::telemetry::Span;
+use crate::wal::ProbeOutcome;
+
+type ProbeResult = Result<Arc<View>, Arc<Error>>;
+type Round = Shared<BoxFuture<'static, ProbeResult>>;
+
+/// The latest probes, possibly still in flight.
+#[derive(Debug, Default)]
+pub(crate) struct ProbeRounds(Mutex<Vec<LatestRound>>);
+
+#[derive(Debug)]
+struct LatestRound {
+    /// The thread whose readers it serves; `None` for all.
+    thread: Option<ThreadId>,
+    has_begun: Arc<AtomicBool>,
+    round: WeakShared<BoxFuture<'static, ProbeResult>>,
+}
+
+impl Namespace {
+    /// Returns a view that satisfies `consistency`.
+    pub(crate) async fn view_at(self: &Arc<Self>, consistency: Consistency) -> Result<Arc<View>> {
+        match consistency {
+            Consistency::Strong => self.current_view().await,
+            Consistency::Eventual {
+                max_staleness_seconds,
+            } => {
+                let allowed_ms = max_staleness_seconds.saturating_mul(1_000);
+                if self.staleness_ms() <= allowed_ms {
+                    return Ok(self.view());
+                }
+                self.current_view().await
+            }
+            Consistency::Session { min_seq } => {
+                let view = self.view();
+                if view.seq >= min_seq {
+                    return Ok(view);
+                }
+                let view = self.current_view().await?;
+                if view.seq >= min_seq {
+                    return Ok(view);
+                }
+                Err(Error::new(
+                    ErrorKind::InvalidRequest,
+                    Code::MinSeqNotReached,
+                    format!(
+                        "`min_seq` lies in the future: expected at most {}, found {min_seq}",
+                        view.seq
+                    ),
+                ))
+            }
+        }
+    }
+
+    /// Returns a view that includes every write acknowledged before this call. Cancel safe: other waiters continue.
+    pub(crate) async fn current_view(self: &Arc<Self>) -> Result<Arc<View>> {
+        let span = Span::child("log.check");
+        let is_local = self.shared.bucket.kind() == StoreKind::Local;
+        let round = self.next_round(is_local.then(|| thread::current().id()));
+        if is_local {
+            after_ready_tasks().await;
+        }
+        let found = span.scope(round).await;
+        found.map_err(|error| error.duplicate())
+    }
+
+    /// Returns the probe that has not begun yet, creating it if needed.
+    fn next_round(self: &Arc<Self>, thread: Option<ThreadId>) -> Round {
+        let mut probes = self.probe.0.lock();
+        let last = probes.iter().find(|last| last.thread == thread);
+        let running = last.and_then(|last| last.round.upgrade());
+        if let (Some(round), Some(last)) = (&running, last)
+            && !last.has_begun.load(Ordering::SeqCst)
+        {
+            return round.clone();
+        }
+        let has_begun = Arc::new(AtomicBool::new(false));
+        let counter = RequestCounter::current().unwrap_or_default();
+        let (namespace, begins) = (Arc::clone(self), Arc::clone(&has_begun));
+        let probe = async move {
+            if let Some(running) = running {
+                // Probes run one at a time. The previous result is too old for these waiters.
+                let _ = running.await;
+            }
+            begins.store(true, Ordering::SeqCst);
+            namespace.probe_once().await.map_err(Arc::new)
+        };
+        let round = async move { counter.scope(probe).await }.boxed().shared();
+        // A probe holds a reference to its flag until it ends.
+        probes.retain(|last| last.thread != thread && Arc::strong_count(&last.has_begun) > 1);
+        probes.extend(round.downgrade().map(|round| LatestRound {
+            thread,
+            has_begun,
+            round,
+        }));
+        round
+    }
+
+    async fn probe_once(self: &Arc<Self>) -> Result<Arc<View>> {
+        let began_ms = self.shared.clock.monotonic_ms();
+        let view = self.view();
+        if self.is_stopped() {
+            return self.refresh_apart().await;
+        }
+        if let ProbeOutcome::Current { proof } = self.wal.probe(view.probe, view.proof()).await? {
+            view.renew(proof);
+            self.prove(began_ms);
+            return Ok(view);
+        }
+        // The log has new slots, or was truncated under this view. An in-flight commit on this node holds the lock and publishes
+        // before releasing it.
+        self.refresh_apart().await
+    }
+
+    /// Catches up on a separate task, which outlives cancelled waiters so that the next reader benefits.
+    async fn refresh_apart(self: &Arc<Self>) -> Result<Arc<View>> {
+        let (sender, receiver) = oneshot::channel();
+        let (namespace, counter) = (
+            Arc::clone(self),
+            RequestCounter::current().unwrap_or_default(),
+        );
+        self.shared.tasks.spawn(Span::current().scope(async move {
+            let _ = sender.send(counter.scope(namespace.refresh()).await);
+        }));
+        let found = receiver.await;
+        found.unwrap_or_else(|_| Err(Error::unavailable("the task that reads the log ended")))
+    }
+}

@@ -1,0 +1,88 @@
+//! Background jobs that run on one task at a time, with exponential backoff after failures.
+
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+
+/// Initial backoff in milliseconds. A failed attempt may cost two slots.
+const BACKOFF_MS: u64 = 1_000;
+const BACKOFF_MS_MAX: u64 = 10 * 60 * 1_000;
+
+/// Exponential backoff state.
+#[derive(Debug, Default)]
+pub(crate) struct Backoff {
+    /// Earliest time of the next attempt, in monotonic milliseconds.
+    not_before_ms: AtomicU64,
+    /// Failures since the last success.
+    failures: AtomicU32,
+}
+
+impl Backoff {
+    /// Milliseconds until the next attempt may start.
+    pub(crate) fn left_ms(&self, now_ms: u64) -> u64 {
+        let not_before_ms = self.not_before_ms.load(Ordering::Acquire);
+        not_before_ms.saturating_sub(now_ms)
+    }
+
+    pub(crate) fn note_success(&self) {
+        self.failures.store(0, Ordering::Release);
+    }
+
+    pub(crate) fn note_failure(&self, now_ms: u64) {
+        let failures = self.failures.fetch_add(1, Ordering::AcqRel);
+        let backoff_ms = BACKOFF_MS
+            .saturating_mul(1 << failures.min(16))
+            .min(BACKOFF_MS_MAX);
+        self.until(now_ms.saturating_add(backoff_ms));
+    }
+
+    /// Delays the next attempt without counting a failure.
+    pub(crate) fn until(&self, not_before_ms: u64) {
+        self.not_before_ms.store(not_before_ms, Ordering::Release);
+    }
+}
+
+/// A per-namespace job that a single task runs in steps.
+#[derive(Debug, Default)]
+pub(crate) struct BackgroundJob {
+    running: AtomicBool,
+    pub(crate) backoff: Backoff,
+}
+
+impl BackgroundJob {
+    /// Whether a task is running the job.
+    pub(crate) fn is_running(&self) -> bool {
+        self.running.load(Ordering::Acquire)
+    }
+
+    /// Marks the job as running. Returns `false` if it already is.
+    pub(crate) fn begin(&self) -> bool {
+        !self.running.swap(true, Ordering::AcqRel)
+    }
+
+    /// Ends a step. Returns `true` if the task should continue: work remains and no other task has started.
+    pub(crate) fn end_step(&self, more_is_left: bool) -> bool {
+        self.running.store(false, Ordering::Release);
+        more_is_left && self.begin()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn backoff_doubles_with_each_failure_up_to_ten_minutes() {
+        let backoff = Backoff::default();
+        assert_eq!(backoff.left_ms(0), 0);
+        for expected in [1_000, 2_000, 4_000] {
+            backoff.note_failure(50);
+            assert_eq!(backoff.left_ms(50), expected);
+        }
+        for _ in 0..40 {
+            backoff.note_failure(50);
+        }
+        assert_eq!(backoff.left_ms(50), BACKOFF_MS_MAX);
+        backoff.note_success();
+        backoff.note_failure(50);
+        assert_eq!(backoff.left_ms(1_040), 10);
+    }
+}

@@ -1,0 +1,105 @@
+//! Merge bookkeeping: due merges, pauses and merge debt.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use parking_lot::Mutex;
+
+use super::backoff::BackgroundJob;
+use super::claims::Claims;
+use crate::lsm::state::Lifecycle;
+use crate::lsm::{Policy, SegmentId, State, pick};
+use crate::namespace::handle::Namespace;
+use crate::namespace::view::View;
+
+/// Time for which a merge counts as recent, in milliseconds.
+const RECENT_MS: u64 = 60 * 1_000;
+
+/// This node's compaction state for a namespace.
+#[derive(Debug, Default)]
+pub(crate) struct Compactor {
+    pub(crate) job: BackgroundJob,
+    pub(crate) claims: Mutex<Claims>,
+    /// Unreadable segments, and the time until which merges exclude them.
+    pub(crate) damaged: Mutex<BTreeMap<SegmentId, u64>>,
+    /// The last reported merge debt, in bytes.
+    debt: AtomicU64,
+    /// Automatic merges since the last manual compaction.
+    unasked: Mutex<Option<RecentMerges>>,
+    /// Number of `MergePause` guards.
+    pub(crate) pauses: AtomicU64,
+}
+
+/// Automatic merges that preceded a manual compaction and left it nothing to do.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RecentMerges {
+    /// Deleted rows removed.
+    pub removed_rows: u64,
+    /// Milliseconds since the last of them finished.
+    pub ago_ms: u64,
+}
+
+/// The set of merges to run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum MergeScope {
+    /// Merges that are due under the policy.
+    Due,
+    /// Merges of all segments below whole size, because they are read often.
+    Small,
+    /// Every merge that reduces the segment count or removes dead rows.
+    All,
+}
+
+impl Compactor {
+    /// Makes a previously unreadable segment eligible for merges again.
+    pub(crate) fn forget_damaged(&self, segment: SegmentId) {
+        self.damaged.lock().remove(&segment);
+    }
+
+    /// Records an automatic merge at monotonic time `now_ms`.
+    pub(crate) fn note_unasked(&self, removed: u64, now_ms: u64) {
+        let mut unasked = self.unasked.lock();
+        let before = unasked.as_ref().map_or(0, |earlier| earlier.removed_rows);
+        *unasked = Some(RecentMerges {
+            removed_rows: before.saturating_add(removed),
+            ago_ms: now_ms,
+        });
+    }
+
+    /// Clears the recorded automatic merges, and returns them if the last was recent.
+    pub(crate) fn take_unasked(&self, now_ms: u64) -> Option<RecentMerges> {
+        let mut earlier = self.unasked.lock().take()?;
+        earlier.ago_ms = now_ms.saturating_sub(earlier.ago_ms);
+        (earlier.ago_ms <= RECENT_MS).then_some(earlier)
+    }
+}
+
+impl Namespace {
+    /// The merge that this node should start automatically.
+    pub(crate) fn due_merge(&self, view: &View) -> Option<MergeScope> {
+        let due = view.due_merge(&self.shared.options.compaction);
+        due.filter(|_| self.compactor.pauses.load(Ordering::Acquire) == 0)
+    }
+
+    /// Recomputes the merge debt of a view and updates the gauge.
+    pub(crate) fn count_debt(&self, view: &View) {
+        let debt = match view.state.life {
+            Lifecycle::Live => pick::debt(&view.state, &self.merge_policy(&view.state)),
+            Lifecycle::Dropped | Lifecycle::Reaped => 0,
+        };
+        self.set_debt(debt);
+    }
+
+    /// The node's merge policy with the namespace's overrides.
+    pub(crate) fn merge_policy(&self, state: &State) -> Policy {
+        let compaction = self.shared.options.compaction;
+        compaction.of(&state.settings().merging).policy
+    }
+
+    /// Sets this namespace's share of the merge debt gauge.
+    pub(crate) fn set_debt(&self, debt: u64) {
+        let before = self.compactor.debt.swap(debt, Ordering::AcqRel);
+        let gauge = &self.shared.metrics.compaction.debt_bytes;
+        gauge.add(debt as i64 - before as i64);
+    }
+}

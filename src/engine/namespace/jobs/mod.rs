@@ -1,0 +1,53 @@
+//! This node's bookkeeping for the background jobs of a namespace. The jobs themselves are in `maintain`.
+
+mod backoff;
+mod claims;
+mod merges;
+mod suspects;
+
+use std::sync::atomic::{AtomicBool, AtomicU64};
+
+use parking_lot::Mutex;
+use tokio::sync::Mutex as AsyncMutex;
+
+use self::backoff::Backoff;
+use self::suspects::Suspects;
+
+pub(crate) use self::backoff::BackgroundJob;
+pub(crate) use self::claims::{Claims, PATIENCE_MS_MAX};
+pub use self::merges::RecentMerges;
+pub(crate) use self::merges::{Compactor, MergeScope};
+
+/// This node's flush state for a namespace.
+#[derive(Debug, Default)]
+pub(crate) struct Flusher {
+    /// Held while a flush of this node runs.
+    pub(crate) running: AsyncMutex<()>,
+    /// Whether a background flush is running or requested.
+    pub(crate) asked: AtomicBool,
+    /// Whether an age-based flush is scheduled.
+    pub(crate) timed: AtomicBool,
+    /// Whether an index status request has scheduled a flush.
+    pub(crate) watched: AtomicBool,
+    /// End of the last flush, in monotonic milliseconds. 0 before the first.
+    pub(crate) flushed_ms: AtomicU64,
+    /// Backoff after a failed flush.
+    pub(crate) backoff: Backoff,
+    pub(crate) claims: Mutex<Claims>,
+}
+
+/// This node's index build state for a namespace.
+#[derive(Debug, Default)]
+pub(crate) struct Builder {
+    pub(crate) job: BackgroundJob,
+    pub(crate) claims: Mutex<Claims>,
+    pub(crate) suspects: Suspects,
+}
+
+/// This node's garbage collection state for a namespace.
+#[derive(Debug, Default)]
+pub(crate) struct Collector {
+    pub(crate) job: BackgroundJob,
+    /// Whether there may be garbage that no pass has seen.
+    pub(crate) asked: AtomicBool,
+}

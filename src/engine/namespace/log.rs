@@ -1,0 +1,264 @@
+//! The in-memory log of a namespace, and the guard that serializes its changes.
+
+use std::sync::Arc;
+
+use futures::FutureExt;
+use tokio::sync::MutexGuard;
+
+use super::handle::{Namespace, not_found};
+use super::open::open_log;
+use super::view::View;
+use crate::error::{Error, ErrorKind, Fact, Result};
+use crate::format::{Slot, path};
+use crate::lsm::state::Lifecycle;
+use crate::lsm::{ApplyOutcome, Entry, State, Tail};
+use crate::telemetry::Span;
+use crate::wal::{AdvanceOutcome, Proof};
+
+/// This node's copy of the log state and its tail.
+#[derive(Debug)]
+pub(crate) struct Log {
+    pub(crate) state: Arc<State>,
+    pub(crate) tail: Tail,
+    pub(crate) proof: Proof,
+}
+
+impl Log {
+    /// Applies adopted slots.
+    pub(crate) fn adopt(
+        &mut self,
+        state: Arc<State>,
+        adopted: &[(Slot, ApplyOutcome)],
+    ) -> Result<()> {
+        self.state = state;
+        let schema = &self.state.schema;
+        let effective = adopted
+            .iter()
+            .filter(|(_, applied)| *applied == ApplyOutcome::Effective);
+        for (slot, _) in effective {
+            match &slot.entry {
+                Entry::Write(_) => self.tail.apply(
+                    slot.header.seq,
+                    slot.effects.upserts.as_ref(),
+                    slot.effects.deletes.as_ref(),
+                    schema,
+                )?,
+                Entry::Flush { up_to, .. } => self.tail.forget(*up_to, schema)?,
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The result of catching up.
+#[derive(Debug)]
+pub(crate) struct CatchUpOutcome {
+    pub(crate) view: Arc<View>,
+    /// Whether the log was truncated past this node's position, which voids its knowledge of lost slot races.
+    pub(crate) reopened: bool,
+}
+
+/// Exclusive access to the log of a namespace.
+///
+/// A change moves the log out of the mutex and puts it back only once it is known to match the bucket. Cancellation or an
+/// unknown outcome thus discards the log, and the next use reopens it.
+#[derive(Debug)]
+pub(crate) struct LogGuard<'a> {
+    pub(super) namespace: &'a Namespace,
+    log: MutexGuard<'a, Option<Log>>,
+}
+
+impl LogGuard<'_> {
+    /// Returns the log, reopening it if it was discarded.
+    pub(crate) async fn get(&mut self) -> Result<&Log> {
+        let log = self.take().await?;
+        Ok(self.keep(log))
+    }
+
+    /// Like `get`. Errors: also `NotFound` if the namespace was dropped.
+    pub(crate) async fn live(&mut self) -> Result<&Log> {
+        let namespace = self.namespace;
+        let log = self.get().await?;
+        if log.state.life == Lifecycle::Live {
+            return Ok(log);
+        }
+        namespace.publish(log);
+        Err(not_found(&namespace.name))
+    }
+
+    /// Lends the log to `work` on the compute pool.
+    pub(crate) async fn compute<T: Send + 'static>(
+        &mut self,
+        work: impl FnOnce(&Log) -> T + Send + 'static,
+    ) -> Result<T> {
+        let log = self.take().await?;
+        let pool = &self.namespace.shared.compute;
+        let (done, log) = pool.run(move || (work(&log), log)).await?;
+        self.keep(log);
+        Ok(done)
+    }
+
+    /// Catches up with the bucket and publishes a view. An error never leaves the log partly updated.
+    pub(crate) async fn catch_up(&mut self) -> Result<CatchUpOutcome> {
+        let namespace = self.namespace;
+        let mut reopened = false;
+        let began_ms = namespace.shared.clock.monotonic_ms();
+        let mut log = self.take().await?;
+        // `log` stays unchanged until everything has been read.
+        let advancing = namespace
+            .wal
+            .advance((*log.state).clone(), log.proof)
+            .boxed();
+        let advanced = match advancing.await {
+            Ok(advanced) => advanced,
+            Err(error) => {
+                self.keep(log);
+                namespace.note_stop(&error);
+                return Err(error);
+            }
+        };
+        match advanced {
+            AdvanceOutcome::Current {
+                state,
+                adopted,
+                proof,
+            } => {
+                if let Err(error) = namespace.resume(&state) {
+                    self.keep(log);
+                    return Err(error);
+                }
+                let _span = namespace.observe_replay(&adopted);
+                log.adopt(Arc::from(state), &adopted)?;
+                log.proof = proof;
+            }
+            AdvanceOutcome::Reopen => {
+                namespace.shared.metrics.wal.anchor_failures_total.inc();
+                log = namespace.open_again().await?;
+                reopened = true;
+            }
+        }
+        let view = namespace.publish(&log);
+        self.keep(log);
+        namespace.prove(began_ms);
+        Ok(CatchUpOutcome { view, reopened })
+    }
+
+    /// Moves the log out, reopening it if it was discarded. It stays discarded unless passed to `keep`.
+    pub(super) async fn take(&mut self) -> Result<Log> {
+        match self.log.take() {
+            Some(mut log) => {
+                let view = self.namespace.view();
+                if view.seq == log.state.seq {
+                    // A probe may have proven the state meanwhile.
+                    log.proof = log.proof.newer(view.proof());
+                }
+                Ok(log)
+            }
+            None => {
+                let log = self.namespace.open_again().await?;
+                // Writers read flushed documents through the view, so it must not lag this log.
+                self.namespace.publish(&log);
+                Ok(log)
+            }
+        }
+    }
+
+    pub(super) fn keep(&mut self, log: Log) -> &Log {
+        self.log.insert(log)
+    }
+
+    /// Simulates an append with an unknown outcome.
+    #[cfg(test)]
+    pub(crate) fn discard(&mut self) {
+        *self.log = None;
+    }
+}
+
+impl Namespace {
+    /// Waits for exclusive access to the log. Cancel safe.
+    pub(crate) async fn lock_log(&self) -> LogGuard<'_> {
+        LogGuard {
+            namespace: self,
+            log: self.log.lock().await,
+        }
+    }
+
+    /// Locks the log and catches up.
+    pub(crate) async fn refresh(&self) -> Result<Arc<View>> {
+        Ok(self.lock_log().await.catch_up().await?.view)
+    }
+
+    /// Records the replication lag and starts a span for the adopted slots.
+    fn observe_replay(&self, adopted: &[(Slot, ApplyOutcome)]) -> Option<Span> {
+        let (first, last) = (&adopted.first()?.0.header, &adopted.last()?.0.header);
+        let lag_ms = self
+            .shared
+            .clock
+            .now()
+            .0
+            .saturating_sub(first.written_at.0)
+            .max(0);
+        self.shared
+            .metrics
+            .wal
+            .replication_lag_seconds
+            .observe(lag_ms as f64 / 1e3);
+        let span = Span::child("log.replay");
+        span.number("elacsym.first_seq", first.seq.0)
+            .number("elacsym.seq", last.seq.0);
+        Some(span)
+    }
+
+    /// Reopens the log.
+    pub(super) async fn open_again(&self) -> Result<Log> {
+        let opened = open_log(&self.shared, &self.wal, None).boxed().await;
+        let log = opened.inspect_err(|error| self.note_stop(error))?;
+        self.resume(&log.state)?;
+        Ok(log)
+    }
+
+    /// Whether the log has an unreadable slot. If so, strong reads and appends must catch up first.
+    pub(crate) fn is_stopped(&self) -> bool {
+        self.stopped.lock().is_some()
+    }
+
+    /// Records the corrupt slot that `error` names, if any.
+    fn note_stop(&self, error: &Error) {
+        if error.kind() != ErrorKind::Corrupted {
+            return;
+        }
+        let slot = error
+            .object()
+            .and_then(|key| path::parse_slot(self.id(), key).ok());
+        if let Some(slot) = slot {
+            let outcome: Result<()> = Err(error.duplicate());
+            self.shared.unreadable.note(&self.name, &outcome);
+            let mut stopped = self.stopped.lock();
+            *stopped = (*stopped).max(Some(slot));
+        }
+    }
+
+    /// Resumes at a freshly read state. A corrupt slot that has since vanished is not the end of the log and must not be
+    /// rewritten. Errors: `Corrupted` naming that slot.
+    fn resume(&self, state: &State) -> Result<()> {
+        let mut stopped = self.stopped.lock();
+        match *stopped {
+            Some(slot) if slot >= state.next_slot() => {
+                let key = path::slot(self.id(), slot);
+                Err(Error::corrupted(format!(
+                    "object `{key}` is missing: expected the slot that was damaged, found none"
+                ))
+                .with_fact(Fact::Object(key))
+                .with_fact(Fact::Expected("the slot that was damaged".into()))
+                .with_fact(Fact::Found("none".into())))
+            }
+            _ => {
+                if stopped.take().is_some() {
+                    self.shared.unreadable.note(&self.name, &Ok(()));
+                }
+                Ok(())
+            }
+        }
+    }
+}

@@ -1,0 +1,93 @@
+//! Classifies a missing or corrupt object of a view: concurrently replaced, or lost.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::handle::Namespace;
+use super::view::View;
+use crate::error::{Code, Error, ErrorKind, Fact, Result};
+use crate::lsm::state::Lifecycle;
+use crate::lsm::{Segment, SegmentId};
+use crate::query::reply::Degradation;
+
+/// Maximum times a read restarts on a newer state because an object is missing.
+pub(crate) const RESTARTS_MAX: u32 = 2;
+
+/// The reason an object is missing.
+#[derive(Debug)]
+pub(crate) enum MissingObject {
+    /// The newer state no longer references it: restart on this view.
+    Replaced(Arc<View>),
+    /// The newer state still references it: data is lost.
+    Lost(Error),
+}
+
+/// Whether an error reports a missing object.
+pub(crate) fn is_missing(error: &Error) -> bool {
+    error.code() == Code::ObjectMissing
+}
+
+impl Namespace {
+    /// Refreshes the state to classify a missing object.
+    ///
+    /// Objects are created before any state references them and deleted only after none does, so a missing object that a later
+    /// state references is lost. Errors: as `refresh`. Cancel safe.
+    pub(crate) async fn gone(&self, error: Error) -> Result<MissingObject> {
+        let newest = self.refresh().await?;
+        Ok(classify_missing(error, &newest))
+    }
+}
+
+/// Like `Namespace::gone`, given a view that was read after the object was found missing.
+pub(crate) fn classify_missing(error: Error, newest: &Arc<View>) -> MissingObject {
+    // Dropping a namespace deletes all its objects, and the newest state reports the drop.
+    if newest.state.life != Lifecycle::Live {
+        return MissingObject::Replaced(Arc::clone(newest));
+    }
+    let Some(object) = error.object() else {
+        return MissingObject::Replaced(Arc::clone(newest));
+    };
+    let mut segments = newest.state.segments.iter();
+    let refers = |segment: &&Arc<Segment>| segment.objects().any(|file| file.path == object);
+    let Some(segment) = segments.find(refers) else {
+        return MissingObject::Replaced(Arc::clone(newest));
+    };
+    let lost = Error::corrupted(format!(
+        "object `{object}` is missing: the state at {} refers to it",
+        newest.seq
+    ))
+    .with_fact(Fact::Object(object.into()))
+    .with_fact(Fact::Expected("the object".into()))
+    .with_fact(Fact::Found("none".into()))
+    .with_source(error);
+    MissingObject::Lost(of_segment(lost, segment))
+}
+
+/// Attaches the segment id to a corruption or missing-object error. Other errors pass through.
+pub(crate) fn of_segment(error: Error, segment: &Segment) -> Error {
+    let about_objects = error.kind() == ErrorKind::Corrupted || is_missing(&error);
+    let named = error.segment().is_some();
+    match about_objects && !named {
+        true => error.with_fact(Fact::Segment(segment.id)),
+        false => error,
+    }
+}
+
+/// The segment of a view that an error is about.
+pub(crate) fn segment_in(error: &Error, view: &View) -> Option<SegmentId> {
+    let named = error.segment()?;
+    let mut ids = view.state.segments.iter().map(|segment| segment.id);
+    ids.find(|id| *id == named)
+}
+
+/// Describes the data missing from a response that skips the segments in `left_out`.
+pub(crate) fn degraded(view: &View, left_out: &BTreeSet<SegmentId>) -> Option<Degradation> {
+    let segments = view.state.segments.iter();
+    let lost: Vec<&Arc<Segment>> = segments
+        .filter(|segment| left_out.contains(&segment.id))
+        .collect();
+    (!lost.is_empty()).then(|| Degradation {
+        segments: lost.iter().map(|segment| segment.id.to_string()).collect(),
+        rows_missing: lost.iter().map(|segment| segment.live_rows()).sum(),
+    })
+}

@@ -1,0 +1,235 @@
+//! The state that all namespaces of a node share: the store, caches, permits and health.
+
+mod admission;
+mod quarantine;
+mod recall_floor;
+mod recall_sample;
+mod warm;
+mod writable;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::stream::{self, StreamExt};
+use tokio::sync::Semaphore;
+
+use self::admission::Admission;
+use self::quarantine::{Quarantine, UnreadableNamespaces};
+use self::recall_sample::RecallSample;
+use self::warm::Passes;
+use self::writable::WriteHealth;
+use super::dirty::DirtyNotes;
+use super::options::EngineOptions;
+use super::past::PastViews;
+use crate::error::{Error, Result};
+use crate::format::{corrupt, path};
+use crate::lsm::{Segment, State};
+use crate::runtime::MemoryBudget;
+use crate::runtime::compute::ComputePool;
+use crate::runtime::shutdown::Shutdown;
+use crate::runtime::tasks::Tasks;
+use crate::segment::{SegmentReader, missing};
+use crate::store::cache::{BlockCache, CacheLimits, Disk};
+use crate::store::{Bucket, GetOutcome, read_verified};
+use crate::telemetry::Span;
+use crate::telemetry::metrics::Metrics;
+use crate::types::{Clock, Entropy, NamespaceId, ObjectRef, Timestamp};
+use crate::wal::Wal;
+
+pub(crate) use self::recall_floor::RecallFloor;
+pub use self::warm::WarmProgress;
+
+/// Divisor of the tail memory budget that sets the additional budget for historical states.
+const PAST_SHARE: u64 = 8;
+
+/// Maximum segments prefetched for a query, which may not need them all.
+const SEGMENTS_AHEAD_MAX: usize = 64;
+
+/// Segments read concurrently. Above the usual segment count, so that none has to queue.
+pub(crate) const SEGMENTS_AT_ONCE: usize = 32;
+
+/// Longest wait for the memory of a bulk load's run, milliseconds.
+const BULK_MEMORY_WAIT_MS: u64 = 30_000;
+
+/// The external dependencies of an engine.
+#[derive(Debug, Clone)]
+pub struct World {
+    /// The store.
+    pub bucket: Arc<dyn Bucket>,
+    /// The local disk cache for segment data.
+    pub disk: Option<Arc<dyn Disk>>,
+    /// Time.
+    pub clock: Arc<dyn Clock>,
+    /// Randomness.
+    pub entropy: Arc<dyn Entropy>,
+    /// CPU threads.
+    pub compute: Arc<ComputePool>,
+    /// The metrics registry.
+    pub metrics: Arc<Metrics>,
+}
+
+/// State shared by all namespaces of an engine.
+#[derive(Debug)]
+pub(crate) struct Shared {
+    pub(crate) bucket: Arc<dyn Bucket>,
+    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) entropy: Arc<dyn Entropy>,
+    pub(crate) compute: Arc<ComputePool>,
+    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) tasks: Tasks,
+    pub(crate) writable: WriteHealth,
+    /// Dirty namespaces to announce to other nodes.
+    pub(crate) dirty: DirtyNotes,
+    pub(crate) quarantine: Quarantine,
+    pub(crate) unreadable: UnreadableNamespaces,
+    pub(crate) options: EngineOptions,
+    /// Memory for the runs of bulk loads.
+    pub(crate) bulk: MemoryBudget,
+    /// Query permits.
+    pub(crate) admission: Admission,
+    /// Historical views kept for pagination.
+    pub(crate) past: PastViews,
+    /// The node-wide index build permit.
+    pub(crate) index_builds: Semaphore,
+    /// The node-wide merge permit.
+    pub(crate) compactions: Semaphore,
+    /// The node-wide garbage collection permit.
+    pub(crate) collections: Semaphore,
+    /// The sampler that selects searches for recall measurement.
+    pub(crate) recall_sample: Arc<RecallSample>,
+    /// Measured recall by segment.
+    pub(crate) recall_floor: Arc<RecallFloor>,
+    /// Cache warm-up passes.
+    pub(crate) warming: Passes,
+    /// Blocks of segments.
+    pub(crate) cache: Arc<BlockCache>,
+    /// Triggered when the node drains. No background work starts after that.
+    pub(crate) shutdown: Shutdown,
+}
+
+impl Shared {
+    pub(crate) fn new(world: World, options: EngineOptions) -> Self {
+        let bucket = world.bucket;
+        let cache_metrics = world.metrics.cache.clone();
+        Self {
+            bucket: Arc::clone(&bucket),
+            clock: world.clock,
+            entropy: world.entropy,
+            compute: world.compute,
+            metrics: world.metrics,
+            tasks: Tasks::default(),
+            writable: WriteHealth::default(),
+            dirty: DirtyNotes::default(),
+            quarantine: Quarantine::default(),
+            unreadable: UnreadableNamespaces::default(),
+            cache: Arc::new(BlockCache::new(
+                Arc::clone(&bucket),
+                world.disk,
+                CacheLimits::of_total(options.cache_bytes).with_work(options.query_bytes),
+                cache_metrics,
+            )),
+            shutdown: Shutdown::new(),
+            bulk: MemoryBudget::new("bulk loads", options.bulk_bytes, BULK_MEMORY_WAIT_MS),
+            admission: Admission::new(&options),
+            index_builds: Semaphore::new(1),
+            past: PastViews::new(options.node_tail_bytes / PAST_SHARE),
+            compactions: Semaphore::new(1),
+            collections: Semaphore::new(1),
+            recall_sample: Arc::default(),
+            warming: Passes::default(),
+            recall_floor: Arc::default(),
+            options,
+        }
+    }
+
+    pub(crate) fn wal(&self, id: NamespaceId) -> Wal {
+        Wal::new(
+            Arc::clone(&self.bucket),
+            Arc::clone(&self.clock),
+            Arc::clone(&self.entropy),
+            id,
+            self.options.wal(),
+        )
+    }
+
+    /// A reader of a segment.
+    pub(crate) fn reader(&self, segment: &Arc<Segment>) -> SegmentReader {
+        SegmentReader::new(
+            Arc::clone(&self.bucket),
+            Arc::clone(&self.cache),
+            Arc::clone(&self.compute),
+            Arc::clone(segment),
+        )
+    }
+
+    /// Prefetches the footers of up to `SEGMENTS_AHEAD_MAX` segments. Errors are left to later reads. Cancel safe.
+    pub(crate) async fn open_segments(&self, state: &State) {
+        let segments = state.segments.iter().take(SEGMENTS_AHEAD_MAX);
+        let readers = segments.map(|segment| self.reader(segment));
+        let readers: Vec<SegmentReader> = readers.collect();
+        stream::iter(readers)
+            .for_each_concurrent(SEGMENTS_AT_ONCE, async |reader| drop(reader.footer().await))
+            .await;
+    }
+
+    /// Reads and decodes a small referenced object, rereading it once if corrupt.
+    ///
+    /// Errors: `Corrupted`; `Unavailable` from the store, or with code `object_missing`.
+    pub(crate) async fn read_whole<T: Send>(
+        &self,
+        file: &ObjectRef,
+        decode: impl Fn(&[u8]) -> Result<T> + Send + Sync,
+    ) -> Result<T> {
+        let proved = |bytes: Bytes| {
+            if bytes.len() as u64 == file.bytes {
+                return decode(&bytes);
+            }
+            Err(corrupt(&file.path, "length", file.bytes, bytes.len()))
+        };
+        if let Some(kept) = self.cache.source(file.hash, 0).await
+            && let Ok(decoded) = proved(kept)
+        {
+            return Ok(decoded);
+        }
+        let kept = |bytes: Bytes| {
+            let decoded = proved(bytes.clone())?;
+            self.cache.keep_source(file.hash, 0, &bytes);
+            Ok(decoded)
+        };
+        let read = read_verified(&file.path, || self.bucket.get(&file.path), kept);
+        read.await?.found().ok_or_else(|| missing(&file.path))
+    }
+
+    /// The store's time, or this node's if the store has no clock, in which case they share a machine.
+    pub(crate) async fn store_time_or_own(&self) -> Result<Timestamp> {
+        let told = self.store_time().await?;
+        Ok(told.unwrap_or_else(|| self.clock.now()))
+    }
+
+    /// The store's own clock.
+    pub(crate) async fn store_time(&self) -> Result<Option<Timestamp>> {
+        let answer = self.bucket.get_range(path::STORE, 0..1).await?;
+        Ok(match answer {
+            GetOutcome::Found(found) => found.store_date,
+            GetOutcome::Missing { store_date } => store_date,
+        })
+    }
+
+    /// Runs `work` on a task that survives cancellation of the caller. Errors: those of `work`; `OutcomeUnknown` if it did
+    /// not finish.
+    pub(crate) async fn run_detached<T: Send + 'static>(
+        self: &Arc<Self>,
+        work: impl Future<Output = Result<T>> + Send + 'static,
+    ) -> Result<T> {
+        let (sender, receiver) = tokio::sync::oneshot::channel();
+        let work = Span::current().scope(work);
+        self.tasks.spawn(async move {
+            // The caller may have been cancelled.
+            let _ = sender.send(work.await);
+        });
+        let done = receiver
+            .await
+            .unwrap_or_else(|_| Err(Error::outcome_unknown("the task ended without a result")));
+        self.noted(done)
+    }
+}

@@ -1,0 +1,107 @@
+//! Recall floor: searches probe more clusters in segments whose measured recall is too low.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use parking_lot::Mutex;
+
+use crate::types::AttrId;
+
+/// Minimum acceptable recall per segment.
+const FLOOR: f64 = 0.95;
+/// True nearest neighbours to sample in a segment before its recall is evaluated.
+const SAMPLE_ROWS_MIN: u64 = 200;
+/// Maximum number of times the target miss rate is halved: down to 1/32.
+const HALVINGS_MAX: i32 = 5;
+/// Maximum segments tracked. Beyond that, an arbitrary one is evicted and measured again.
+const SEGMENTS_MAX: usize = 4_096;
+
+/// The hash of a segment's index file, and a vector attribute.
+type IndexKey = (u128, AttrId);
+
+/// Recall measurements per segment.
+#[derive(Debug, Default)]
+pub(crate) struct RecallFloor {
+    tallies: Mutex<BTreeMap<IndexKey, Tally>>,
+    /// Whether any segment's search has been widened. Until then, searches skip the lock.
+    is_widened: AtomicBool,
+}
+
+#[derive(Debug, Default, Clone, Copy)]
+struct Tally {
+    found: u64,
+    all: u64,
+    halvings: i32,
+}
+
+impl RecallFloor {
+    /// The miss rate to target in a segment so that the actual rate is `missed`.
+    pub(crate) fn aim(&self, searched: IndexKey, missed: f64) -> f64 {
+        if !self.is_widened.load(Ordering::Relaxed) {
+            return missed;
+        }
+        let halvings = self
+            .tallies
+            .lock()
+            .get(&searched)
+            .map_or(0, |tally| tally.halvings);
+        missed / 2_f64.powi(halvings)
+    }
+
+    /// Records that a search found `found` of `all` true nearest neighbours in a segment. If the segment's recall is too low,
+    /// widens later searches and returns that recall.
+    pub(crate) fn count(&self, searched: IndexKey, found: u64, all: u64) -> Option<f64> {
+        let mut tallies = self.tallies.lock();
+        if tallies.len() >= SEGMENTS_MAX && !tallies.contains_key(&searched) {
+            tallies.pop_first();
+        }
+        let tally = tallies.entry(searched).or_default();
+        tally.found += found;
+        tally.all += all;
+        if tally.all < SAMPLE_ROWS_MIN {
+            return None;
+        }
+        let recall = tally.found as f64 / tally.all as f64;
+        // Start a new sample: the search width may change.
+        (tally.found, tally.all) = (0, 0);
+        let is_low = recall < FLOOR && tally.halvings < HALVINGS_MAX;
+        tally.halvings += i32::from(is_low);
+        self.is_widened.fetch_or(is_low, Ordering::Relaxed);
+        is_low.then_some(recall)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn segment_under_the_floor_is_searched_more_widely_until_it_is_not() {
+        let floor = RecallFloor::default();
+        let (good, bad) = ((1, AttrId(1)), (2, AttrId(1)));
+        for _ in 0..19 {
+            assert_eq!(floor.count(good, 10, 10), None);
+            assert_eq!(floor.count(bad, 9, 10), None);
+        }
+        assert_eq!(floor.count(good, 10, 10), None);
+        assert_eq!(floor.count(bad, 9, 10), Some(0.9));
+        assert_eq!((floor.aim(good, 0.02), floor.aim(bad, 0.02)), (0.02, 0.01));
+        // The next sample meets the floor, so the target is unchanged.
+        assert_eq!(floor.count(bad, 199, 200), None);
+        assert_eq!(floor.aim(bad, 0.02), 0.01);
+        for _ in 0..10 {
+            floor.count(bad, 0, 200);
+        }
+        assert_eq!(floor.aim(bad, 0.02), 0.02 / 32.0);
+    }
+
+    #[test]
+    fn segments_beyond_the_bound_are_forgotten() {
+        let floor = RecallFloor::default();
+        for hash in 0..2 * SEGMENTS_MAX as u128 {
+            // Samples too small to evaluate are tracked too.
+            floor.count((hash, AttrId(1)), 0, 1);
+        }
+        assert_eq!(floor.tallies.lock().len(), SEGMENTS_MAX);
+    }
+}

@@ -1,0 +1,173 @@
+//! Cache warm-up of a namespace, indexes before documents, and eviction.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use parking_lot::Mutex;
+
+use super::Shared;
+use crate::error::Result;
+use crate::namespace::view::View;
+use crate::segment::SegmentFile;
+use crate::types::NamespaceName;
+
+/// Time for which a finished warm-up is remembered, in milliseconds. The data may be evicted later.
+const REMEMBERED_MS: u64 = 60_000;
+
+/// Namespaces warmed concurrently. The others queue.
+const AT_ONCE: usize = 2;
+
+/// The progress of a cache warm-up.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct WarmProgress {
+    /// Bytes to load: all files, capped by the cache's capacity.
+    pub bytes_total: u64,
+    /// Bytes loaded so far.
+    pub bytes_ready: u64,
+    /// Whether the warm-up has ended. It ends early if the store fails.
+    pub done: bool,
+    /// Estimated time remaining in milliseconds, if known.
+    pub remaining_ms: Option<u64>,
+}
+
+/// A warm-up pass over the files of a namespace.
+#[derive(Debug)]
+struct Pass {
+    /// Hashes of the segments' index files, which change with flushes and merges.
+    segments: Vec<u128>,
+    bytes_total: u64,
+    bytes_ready: AtomicU64,
+    done: AtomicBool,
+    /// Start time, or end time once done, in monotonic milliseconds.
+    at_ms: AtomicU64,
+}
+
+/// Running and recently finished passes.
+#[derive(Debug)]
+pub(crate) struct Passes {
+    known: Mutex<BTreeMap<NamespaceName, Arc<Pass>>>,
+    turns: tokio::sync::Semaphore,
+}
+
+impl Default for Passes {
+    fn default() -> Self {
+        Self {
+            known: Mutex::default(),
+            turns: tokio::sync::Semaphore::new(AT_ONCE),
+        }
+    }
+}
+
+impl Pass {
+    fn warmth(&self, now_ms: u64) -> WarmProgress {
+        let ready = self.bytes_ready.load(Ordering::Relaxed);
+        let done = self.done.load(Ordering::Acquire);
+        let spent_ms = now_ms.saturating_sub(self.at_ms.load(Ordering::Relaxed));
+        let left = u128::from(self.bytes_total.saturating_sub(ready));
+        let remaining = (left * u128::from(spent_ms)).checked_div(u128::from(ready));
+        WarmProgress {
+            bytes_total: self.bytes_total,
+            bytes_ready: ready,
+            done,
+            remaining_ms: match done {
+                true => Some(0),
+                false => remaining.and_then(|ms| u64::try_from(ms).ok()),
+            },
+        }
+    }
+}
+
+impl Passes {
+    /// Acquires a permit to load data into memory.
+    pub(crate) async fn turn(&self) -> Option<tokio::sync::SemaphorePermit<'_>> {
+        self.turns.acquire().await.ok()
+    }
+
+    /// Returns the namespace's current pass, and whether the caller must start it.
+    fn find_or_begin(
+        &self,
+        name: &NamespaceName,
+        view: &View,
+        room: u64,
+        now_ms: u64,
+    ) -> (Arc<Pass>, bool) {
+        let segments = view.state.segments.iter();
+        let hashes: Vec<u128> = segments.map(|segment| segment.index.hash).collect();
+        let mut known = self.known.lock();
+        known.retain(|_, pass| {
+            let age_ms = now_ms.saturating_sub(pass.at_ms.load(Ordering::Relaxed));
+            !pass.done.load(Ordering::Acquire) || age_ms < REMEMBERED_MS
+        });
+        if let Some(pass) = known.get(name)
+            && (pass.segments == hashes || !pass.done.load(Ordering::Acquire))
+        {
+            return (Arc::clone(pass), false);
+        }
+        let segments = view.state.segments.iter();
+        let bytes = segments.map(|segment| {
+            // The footer is already cached, or is read first.
+            let index = segment.index.bytes.saturating_sub(segment.footer.bytes);
+            index.saturating_add(segment.parquet.bytes)
+        });
+        let pass = Arc::new(Pass {
+            done: AtomicBool::new(hashes.is_empty()),
+            segments: hashes,
+            bytes_total: bytes.fold(0, u64::saturating_add).min(room),
+            bytes_ready: AtomicU64::new(0),
+            at_ms: AtomicU64::new(now_ms),
+        });
+        known.insert(name.clone(), Arc::clone(&pass));
+        (pass, true)
+    }
+}
+
+impl Shared {
+    /// Starts a pass over a view's files unless one is current, and reports its progress.
+    pub(crate) fn warm(self: &Arc<Self>, name: &NamespaceName, view: Arc<View>) -> WarmProgress {
+        let now_ms = self.clock.monotonic_ms();
+        let room = self.cache.room_bytes();
+        let (pass, is_new) = self.warming.find_or_begin(name, &view, room, now_ms);
+        if is_new {
+            let (shared, pass, name) = (Arc::clone(self), Arc::clone(&pass), name.clone());
+            self.tasks.spawn(async move {
+                if let Err(error) = shared.bring(&view, &pass).await {
+                    let error = error.chain();
+                    tracing::warn!(namespace = %name, error, "cache warm-up failed");
+                }
+                pass.at_ms
+                    .store(shared.clock.monotonic_ms(), Ordering::Relaxed);
+                pass.done.store(true, Ordering::Release);
+            });
+        }
+        pass.warmth(now_ms)
+    }
+
+    /// Evicts a view's files from the cache.
+    pub(crate) fn evict(&self, name: &NamespaceName, view: &View) {
+        for segment in &view.state.segments {
+            self.cache.evict(&segment.index);
+            self.cache.evict(&segment.parquet);
+        }
+        self.warming.known.lock().remove(name);
+    }
+
+    /// Reads the files of a view: all indexes, then documents, as far as there is room.
+    async fn bring(&self, view: &View, pass: &Pass) -> Result<()> {
+        let _turn = self.warming.turn().await;
+        for file in [SegmentFile::Index, SegmentFile::Documents] {
+            for segment in view.segments.iter() {
+                let ready = pass.bytes_ready.load(Ordering::Relaxed);
+                let room = pass.bytes_total.saturating_sub(ready);
+                if room == 0 || self.shutdown.is_triggered() {
+                    return Ok(());
+                }
+                let count = |bytes| {
+                    pass.bytes_ready.fetch_add(bytes, Ordering::Relaxed);
+                };
+                segment.warm(file, room, count).await?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,89 @@
+//! The queue in which writes wait for the next commit and form groups.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
+
+use super::handle::Namespace;
+use crate::error::{Error, Result};
+use crate::telemetry::Span;
+use crate::types::document::{WriteBatch, WriteOutcome};
+use crate::types::limits;
+
+/// Hashes of a request's `Idempotency-Key` and of its body.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub struct IdempotencyKey {
+    /// First 16 bytes of the key's SHA-256.
+    pub key: u128,
+    /// First 16 bytes of the body's SHA-256.
+    pub body: u128,
+}
+
+/// A write request awaiting commit.
+#[derive(Debug, Clone)]
+pub(crate) struct WriteRequest {
+    pub(crate) batch: Arc<WriteBatch>,
+    pub(crate) key: Option<IdempotencyKey>,
+}
+
+/// The reply channel of a request.
+#[derive(Debug)]
+pub(crate) struct WriteReply {
+    pub(crate) sender: oneshot::Sender<Result<WriteOutcome>>,
+    pub(crate) span: Span,
+}
+
+/// Requests waiting for the next commit.
+#[derive(Debug, Default)]
+pub(crate) struct CommitQueue(Mutex<QueueState>);
+
+#[derive(Debug, Default)]
+struct QueueState {
+    requests: VecDeque<(WriteRequest, WriteReply)>,
+    /// Whether the commit task is running.
+    running: bool,
+}
+
+impl Namespace {
+    /// Adds a request; `true` if the caller must start the committing task.
+    pub(crate) fn enqueue(&self, request: WriteRequest, reply: WriteReply) -> Result<bool> {
+        let mut waiting = self.queue.0.lock();
+        if waiting.requests.len() >= limits::WRITE_QUEUE_MAX {
+            return Err(Error::unavailable(format!(
+                "namespace `{}` is at its limit of {} queued writes",
+                self.name,
+                limits::WRITE_QUEUE_MAX
+            ))
+            .with_retry_after_ms(1_000));
+        }
+        waiting.requests.push_back((request, reply));
+        Ok(!std::mem::replace(&mut waiting.running, true))
+    }
+
+    /// Takes the requests of the next commit. `None` tells the committing task to end.
+    pub(crate) fn next_group(&self) -> Option<(Arc<[WriteRequest]>, Vec<WriteReply>)> {
+        let mut waiting = self.queue.0.lock();
+        let mut requests = Vec::new();
+        let mut replies = Vec::new();
+        let mut bytes = 0;
+        while let Some((next, _)) = waiting.requests.front() {
+            bytes += next.batch.bytes;
+            // Filters are evaluated against the state before the group, so a write by filter must come first.
+            let later = bytes > limits::GROUP_BYTES_MAX || next.batch.is_by_filter();
+            if !requests.is_empty() && later {
+                break;
+            }
+            if let Some((request, reply)) = waiting.requests.pop_front() {
+                requests.push(request);
+                replies.push(reply);
+            }
+        }
+        if requests.is_empty() {
+            waiting.running = false;
+            return None;
+        }
+        Some((requests.into(), replies))
+    }
+}

@@ -1,0 +1,56 @@
+//! Speculative execution on a cached view while the store confirms that the view is current.
+//!
+//! Over a network the freshness proof takes as long as the read, so the two run concurrently. The result is used only if
+//! the proof holds.
+
+use std::sync::Arc;
+
+use futures::future::{BoxFuture, Either, select};
+
+use super::handle::Namespace;
+use super::view::View;
+use crate::error::Result;
+
+/// Runs `work` while `proving` fetches the newest state. Returns that state, and the result of `work` if `is_same` accepts it.
+///
+/// Errors: those of `proving`. Cancel safe if both futures are.
+pub(crate) async fn while_proving<P, T>(
+    proving: impl Future<Output = Result<P>>,
+    is_same: impl Fn(&P) -> bool,
+    work: impl Future<Output = T>,
+) -> Result<(P, Option<T>)> {
+    // Boxed because both futures are large and `select` moves them.
+    let (proving, work) = (Box::pin(proving), Box::pin(work));
+    match select(proving, work).await {
+        Either::Left((newest, work)) => {
+            let newest = newest?;
+            let done = match is_same(&newest) {
+                true => Some(work.await),
+                false => None,
+            };
+            Ok((newest, done))
+        }
+        Either::Right((done, proving)) => {
+            let newest = proving.await?;
+            let done = is_same(&newest).then_some(done);
+            Ok((newest, done))
+        }
+    }
+}
+
+/// Work that can start on a view before the view is proven current.
+pub(crate) trait Speculation<T>: Sync {
+    /// Runs the work on `guess`. Returns `None` if it cannot run speculatively.
+    fn speculate<'a>(
+        &'a self,
+        namespace: &'a Arc<Namespace>,
+        guess: &'a Arc<View>,
+    ) -> BoxFuture<'a, Option<T>>;
+}
+
+/// A view that is fresh enough for the caller.
+pub(crate) struct FreshView<T> {
+    pub(crate) view: Arc<View>,
+    /// The result of speculating on this view, if any.
+    pub(crate) early: Option<T>,
+}

@@ -1,0 +1,111 @@
+//! Immutable snapshots of a namespace, for readers.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use parking_lot::Mutex;
+use tokio::sync::OnceCell;
+
+use super::jobs::MergeScope;
+use super::log::Log;
+use super::node::Shared;
+use super::options::Compaction;
+use crate::filter::RowMask;
+use crate::lsm::{self, Segment, State, TailView};
+use crate::segment::SegmentReader;
+use crate::types::{NamespaceSchema, WalSeq};
+use crate::wal::Proof;
+
+/// A reader's snapshot of one state and its tail. Immutable once published, except for proof renewal.
+#[derive(Debug)]
+pub(crate) struct View {
+    pub(crate) seq: WalSeq,
+    pub(crate) schema: Arc<NamespaceSchema>,
+    pub(crate) state: Arc<State>,
+    pub(crate) tail: TailView,
+    /// A reader for each live segment, in the order of the state.
+    pub(crate) segments: Arc<[SegmentReader]>,
+    /// The visible rows of each segment, computed lazily.
+    pub(crate) live_rows: OnceCell<Arc<[Arc<RowMask>]>>,
+    /// Whether a segment lacks an index that the schema requires, computed lazily.
+    lacks_index: OnceLock<bool>,
+    /// Number of reads that triggers a merge, computed lazily. 0 means immediately.
+    merge_after: OnceLock<u64>,
+    /// Number of queries that read this view's segments.
+    reads: AtomicU64,
+    /// The probe that checks whether this view is current.
+    pub(crate) probe: lsm::Probe,
+    /// The proof of this exact state. A newer state's proof would make a stale view look current.
+    proof: Mutex<Proof>,
+}
+
+impl View {
+    /// Builds the view of a log, reusing the segment readers of `before` and their caches.
+    pub(crate) fn of(log: &Log, before: Option<&Self>, shared: &Shared) -> Self {
+        let state = &log.state;
+        let known: &[SegmentReader] = before.map_or(&[], |view| &view.segments);
+        // Both lists are sorted by id.
+        let reader = |segment: &Arc<Segment>| match known
+            .binary_search_by_key(&segment.id, |reader| reader.segment().id)
+        {
+            // Compare index files: the index may have been rebuilt.
+            Ok(at) if known[at].segment().index == segment.index => known[at].clone(),
+            _ => shared.reader(segment),
+        };
+        Self {
+            segments: state.segments.iter().map(reader).collect(),
+            live_rows: OnceCell::new(),
+            lacks_index: OnceLock::new(),
+            merge_after: OnceLock::new(),
+            reads: AtomicU64::new(0),
+            seq: state.seq,
+            schema: Arc::clone(&state.schema),
+            state: Arc::clone(state),
+            tail: log.tail.view(state.seq),
+            probe: lsm::Probe::of(state),
+            proof: Mutex::new(log.proof),
+        }
+    }
+
+    /// Whether a segment lacks an index that the schema requires.
+    pub(crate) fn lacks_index(&self) -> bool {
+        *self
+            .lacks_index
+            .get_or_init(|| lsm::indexing::is_lacking(&self.state))
+    }
+
+    /// Counts a query that reads this view's segments.
+    pub(crate) fn note_read(&self) {
+        self.reads.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Returns the merge due under the node's policy and the namespace's settings.
+    pub(crate) fn due_merge(&self, compaction: &Compaction) -> Option<MergeScope> {
+        let after = *self.merge_after.get_or_init(|| {
+            let Compaction {
+                enabled, policy, ..
+            } = compaction.of(&self.state.settings().merging);
+            if !enabled {
+                return u64::MAX;
+            }
+            match lsm::pick::is_due(&self.state, &policy) {
+                true => 0,
+                false => lsm::pick::break_even_reads(&self.state, &policy).unwrap_or(u64::MAX),
+            }
+        });
+        match after {
+            0 => Some(MergeScope::Due),
+            _ => (self.reads.load(Ordering::Relaxed) >= after).then_some(MergeScope::Small),
+        }
+    }
+
+    pub(crate) fn proof(&self) -> Proof {
+        *self.proof.lock()
+    }
+
+    /// Renews the proof after a probe of this view.
+    pub(crate) fn renew(&self, proof: Proof) {
+        let mut mine = self.proof.lock();
+        *mine = mine.newer(proof);
+    }
+}

@@ -1,0 +1,231 @@
+//! The human-readable plan that `explain_query` returns. Reads segment footers but no rows.
+
+use std::fmt::Write;
+
+use super::choose::{FilterUse, choose};
+use super::near::{self, Strategy};
+use super::scan;
+use super::source::{Part, Source};
+use super::subquery::BoundSubquery;
+use crate::error::Result;
+use crate::filter::{BoundFilter, Verdict};
+use crate::namespace::of_segment;
+use crate::query::order::{BoundOrder, OrderBy};
+use crate::query::reply::SubqueryResult;
+use crate::query::request::{FuseBy, QueryRequest};
+use crate::query::{BoundQuery, BoundRank};
+use crate::types::WalSeq;
+
+/// Maximum segments that a plan lists individually.
+const SEGMENTS_NAMED_MAX: usize = 100;
+
+/// Describes how the subqueries of a request would run on a source. Errors: from reading footers. Cancel safe.
+pub(super) async fn of(
+    source: &Source,
+    seq: WalSeq,
+    request: &QueryRequest,
+    bound: &[BoundSubquery],
+) -> Result<SubqueryResult> {
+    let mut text = String::new();
+    let tail: usize = source.tail.chunks.iter().map(|chunk| chunk.len()).sum();
+    line(
+        &mut text,
+        0,
+        format_args!(
+            "state: log position {seq}, {} rows live, {} segments, {tail} rows in the tail of which {} are live",
+            source.live_rows(),
+            source.segments.len(),
+            source.tail.live_rows
+        ),
+    );
+    for (number, (bound, ask)) in bound.iter().zip(&request.asks).enumerate() {
+        line(
+            &mut text,
+            0,
+            format_args!("query {number}: {}", describe_subquery(source, bound)),
+        );
+        let filter = filter_of(bound);
+        let (parts, stats) = scan::prune_segments(source, filter);
+        match filter {
+            None => line(&mut text, 1, format_args!("filter: none")),
+            Some(_) => line(
+                &mut text,
+                1,
+                format_args!("filter: {} patterns", ask.patterns()),
+            ),
+        }
+        line(
+            &mut text,
+            1,
+            format_args!("tail: {tail} rows scanned in memory"),
+        );
+        for (part, verdict) in parts.iter().take(SEGMENTS_NAMED_MAX) {
+            let segment = part.reader.segment();
+            let how = async {
+                let filtered = describe_filter(part, *verdict, bound).await?;
+                let compared = describe_vector_search(part, bound).await?;
+                Ok(format!("{filtered}{compared}"))
+            };
+            let how = how.await.map_err(|error| of_segment(error, segment))?;
+            line(
+                &mut text,
+                1,
+                format_args!(
+                    "segment {}: {} of {} rows live, {how}",
+                    segment.id,
+                    part.live.count(),
+                    segment.rows
+                ),
+            );
+        }
+        let more = parts.len().saturating_sub(SEGMENTS_NAMED_MAX);
+        if more > 0 {
+            line(&mut text, 1, format_args!("{more} more segments"));
+        }
+        line(
+            &mut text,
+            1,
+            format_args!("pruned by statistics: {} segments", stats.segments_pruned),
+        );
+    }
+    if let Some(fuse) = &request.fuse {
+        line(
+            &mut text,
+            0,
+            format_args!(
+                "fused: {}, weights {:?}, {} rows after {}",
+                match fuse.by {
+                    FuseBy::Ranks { constant } => format!("reciprocal ranks, constant {constant}"),
+                    FuseBy::Scores => "scores from 0 to 1".to_owned(),
+                },
+                fuse.weights,
+                fuse.limit,
+                fuse.offset
+            ),
+        );
+    }
+    Ok(SubqueryResult::Plan(text))
+}
+
+/// Describes a segment's filter plan and its cost inputs.
+async fn describe_filter(part: &Part, verdict: Verdict, bound: &BoundSubquery) -> Result<String> {
+    let filter = filter_of(bound).filter(|_| verdict != Verdict::Always);
+    let (filter, wanted) = match (filter, bound) {
+        (None, _) | (_, BoundSubquery::Recall(_)) => {
+            return Ok("no row needs the filter".to_owned());
+        }
+        (Some(filter), BoundSubquery::Rows(query)) => (filter, FilterUse::Rows(query)),
+        (Some(filter), BoundSubquery::Totals(totals)) => (filter, FilterUse::Totals(totals)),
+    };
+    let choice = choose(part, filter, wanted, part.plan).await?;
+    Ok(format!("{}: {}", choice.plan.name(), choice.known))
+}
+
+/// Describes a segment's vector search strategy; empty unless the search is approximate.
+async fn describe_vector_search(part: &Part, bound: &BoundSubquery) -> Result<String> {
+    let BoundSubquery::Rows(query) = bound else {
+        return Ok(String::new());
+    };
+    let BoundRank::Vector {
+        attribute,
+        metric,
+        exact: false,
+        ..
+    } = query.rank
+    else {
+        return Ok(String::new());
+    };
+    let clusters = part.reader.clusters(attribute, metric).await;
+    let Some(opened) = part.or_documents(clusters)?.flatten() else {
+        return Ok("; no clusters: its vectors are compared".to_owned());
+    };
+    let clusters = &opened.clusters;
+    match near::strategy(&opened, part.live.count(), query.wanted()) {
+        Strategy::ExactScan => {
+            return Ok("; so few rows that their vectors are compared".to_owned());
+        }
+        Strategy::CodesByRow => {
+            return Ok("; so few rows that the code of each is looked up".to_owned());
+        }
+        Strategy::ProbeClusters => {}
+    }
+    let n_near = clusters.clusters_near(query.wanted() as f64, part.missed(attribute));
+    Ok(format!(
+        "; {n_near} of {} clusters are probed if all rows match",
+        clusters.len()
+    ))
+}
+
+fn line(text: &mut String, depth: usize, args: std::fmt::Arguments<'_>) {
+    // Writing into a string cannot fail.
+    let _ = writeln!(text, "{:indent$}{args}", "", indent = 2 * depth);
+}
+
+fn filter_of(bound: &BoundSubquery) -> Option<&BoundFilter> {
+    match bound {
+        BoundSubquery::Rows(query) => query.filter.as_ref(),
+        BoundSubquery::Totals(totals) => totals.filter.as_ref(),
+        BoundSubquery::Recall(_) => None,
+    }
+}
+
+fn describe_subquery(source: &Source, bound: &BoundSubquery) -> String {
+    match bound {
+        BoundSubquery::Totals(_) => "aggregates".to_owned(),
+        BoundSubquery::Recall(_) => "recall".to_owned(),
+        BoundSubquery::Rows(query) => format!(
+            "{}, {} rows after {}, {} attributes, {} computed",
+            ranking(source, query),
+            query.limit,
+            query.offset,
+            query.include.len(),
+            query.compute.len()
+        ),
+    }
+}
+
+fn ranking(source: &Source, query: &BoundQuery) -> String {
+    match &query.rank {
+        BoundRank::Vector {
+            attribute,
+            metric,
+            exact,
+            ..
+        } => {
+            let name = source.schema.name_of(*attribute).unwrap_or("?");
+            let (asked, how) = match exact {
+                true => ("kNN", "every vector that passes the filter is compared"),
+                false => (
+                    "ANN",
+                    "by clusters of codes where a segment has them and enough rows match, else every vector is compared",
+                ),
+            };
+            let metric = metric.name();
+            format!("nearest by `{name}` ({asked}, {metric}), {how}")
+        }
+        BoundRank::Order(order) => {
+            let per = if order.per.is_some() {
+                ", limited per group"
+            } else {
+                ""
+            };
+            format!("{}{per}", ordering(order))
+        }
+    }
+}
+
+fn ordering(order: &BoundOrder) -> String {
+    match (&order.by, order.by_id()) {
+        (OrderBy::Score(score), _) if score.is_found_by_text() => {
+            "by score, from the posting lists of the query's tokens".to_owned()
+        }
+        (OrderBy::Score(_), _) => "by score, every row that passes the filter is scored".to_owned(),
+        (OrderBy::Keys(_), Some(_)) => "by id, in the order of the segments".to_owned(),
+        (OrderBy::Keys(keys), None) => {
+            format!(
+                "by {} keys, from columns where segments have them",
+                keys.len()
+            )
+        }
+    }
+}

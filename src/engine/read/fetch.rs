@@ -1,0 +1,398 @@
+//! Fetches the attributes of result rows, and documents by id.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+use arrow_array::RecordBatch;
+use futures::stream::{self, StreamExt, TryStreamExt};
+
+use super::merge::{Winner, Winners};
+use super::source::{RowAddress, Source};
+use crate::error::{Error, Result};
+use crate::filter::{Columns, RowMask};
+use crate::namespace::{Namespace, SEGMENTS_AT_ONCE, View, of_segment};
+use crate::query::bind::BoundQuery;
+use crate::query::compute::BoundCompute;
+use crate::query::reply::{ComputedValue, Explanation, Row};
+use crate::rows;
+use crate::runtime::Permit;
+use crate::segment::{SegmentBatch, SegmentReader};
+use crate::store::cache::Purpose;
+use crate::types::{AttrId, DocId, Value};
+
+/// Maximum result rows that are sized individually.
+const WEIGHED_MAX: usize = 64;
+
+/// Smaller fetches reserve no memory: query permits already bound them.
+const COUNTED_BYTES_MIN: u64 = 1 << 20;
+
+/// Rows fetched from segments.
+#[derive(Debug, Default)]
+pub(super) struct FetchedRows {
+    batches: Vec<RecordBatch>,
+    /// Maps (segment, row) to (batch, offset).
+    rows: HashMap<(usize, u32), (usize, usize)>,
+    /// Ids of rows for which no attribute was requested.
+    ids: HashMap<(usize, u32), DocId>,
+}
+
+impl FetchedRows {
+    /// The batch number and offset of a row.
+    fn place(&self, segment: usize, row: u32) -> Result<(usize, usize)> {
+        self.rows.get(&(segment, row)).copied().ok_or_else(|| {
+            Error::internal(format!("row {row} of segment {segment} was not fetched"))
+        })
+    }
+
+    /// The value of a fetched attribute.
+    pub(super) fn value(&self, segment: usize, row: u32, attr: AttrId) -> Result<Value> {
+        let (batch, at) = self.place(segment, row)?;
+        Ok(rows::value_at(&self.batches[batch], attr, at))
+    }
+
+    /// The id of a row. Ids must have been fetched.
+    pub(super) fn id(&self, segment: usize, row: u32) -> Result<DocId> {
+        if let Some(id) = self.ids.get(&(segment, row)) {
+            return Ok(id.clone());
+        }
+        let (batch, at) = self.place(segment, row)?;
+        Ok(rows::id_at(rows::id_column(&self.batches[batch]), at))
+    }
+}
+
+/// Reads the ids and `attrs` of segment rows. If `attrs` is empty, the ids come from the index files.
+pub(super) async fn with_ids(
+    source: &Source,
+    mut wanted: BTreeMap<usize, Vec<u32>>,
+    attrs: &[AttrId],
+) -> Result<FetchedRows> {
+    let mut ids = HashMap::new();
+    if attrs.is_empty() {
+        for (number, rows) in &mut wanted {
+            rows.sort_unstable();
+            rows.dedup();
+            let Some(reader) = source.segments.get(*number) else {
+                continue;
+            };
+            let told = source
+                .unread
+                .or_documents(reader.segment(), reader.ids_of(rows).await)?;
+            if let Some(told) = told.flatten() {
+                ids.extend(rows.drain(..).map(|row| (*number, row)).zip(told));
+            }
+        }
+        wanted.retain(|_, rows| !rows.is_empty());
+    }
+    let fetched = from_segments(source, wanted, attrs, true).await?;
+    Ok(FetchedRows { ids, ..fetched })
+}
+
+/// Reads rows, keyed by segment number, with one column read per segment.
+pub(super) async fn from_segments(
+    source: &Source,
+    wanted: BTreeMap<usize, Vec<u32>>,
+    attrs: &[AttrId],
+    with_id: bool,
+) -> Result<FetchedRows> {
+    let reads = wanted.into_iter().map(|(number, mut rows)| {
+        rows.sort_unstable();
+        rows.dedup();
+        let reader = source.segments.get(number).cloned();
+        async move {
+            let reader =
+                reader.ok_or_else(|| Error::internal(format!("segment {number} is not there")))?;
+            let batches = read(&reader, rows, attrs, with_id).await?;
+            Ok::<_, Error>((number, batches))
+        }
+    });
+    let read: Vec<(usize, Vec<SegmentBatch>)> = stream::iter(reads)
+        .buffered(SEGMENTS_AT_ONCE)
+        .try_collect()
+        .await?;
+    let mut found = FetchedRows::default();
+    for (number, batches) in read {
+        for SegmentBatch { rows, batch } in batches {
+            for at in 0..rows.len() {
+                if let Some(row) = rows.number(at) {
+                    let place = (found.batches.len(), at);
+                    found.rows.insert((number, row), place);
+                }
+            }
+            found.batches.push(batch);
+        }
+    }
+    Ok(found)
+}
+
+async fn read(
+    reader: &SegmentReader,
+    rows: Vec<u32>,
+    attrs: &[AttrId],
+    with_id: bool,
+) -> Result<Vec<SegmentBatch>> {
+    let read = async {
+        let batches = reader
+            .columns(attrs, with_id, Some(rows.into()), &Purpose::Rows, Ok)
+            .await?;
+        batches.try_collect().await
+    };
+    let read: Result<_> = read.await;
+    read.map_err(|error| of_segment(error, reader.segment()))
+}
+
+/// Builds the result rows.
+pub(super) async fn rows(
+    source: &Source,
+    query: &Arc<BoundQuery>,
+    found: Winners,
+) -> Result<Vec<Row>> {
+    let (winners, fetched) = match found {
+        Winners::Whole(winners, fetched) => (page(query, winners), fetched),
+        Winners::Ranked(winners) => {
+            let winners = page(query, winners);
+            let columns = wanted(query);
+            let attrs = columns.attrs();
+            // A computed value may read no column but still needs its rows.
+            let with_id = columns.id || (attrs.is_empty() && !query.compute.is_empty());
+            let mut rows: BTreeMap<usize, Vec<u32>> = BTreeMap::new();
+            for winner in &winners {
+                if let RowAddress::Segment { segment, row } = winner.place {
+                    rows.entry(segment).or_default().push(row);
+                }
+            }
+            let fetched = match attrs.is_empty() && !with_id {
+                true => FetchedRows::default(),
+                false => {
+                    let _work = Box::pin(work(source, &rows)).await?;
+                    from_segments(source, rows, &attrs, with_id).await?
+                }
+            };
+            (winners, fetched)
+        }
+    };
+    let (source, query) = (source.clone(), Arc::clone(query));
+    let compute = Arc::clone(&source.compute);
+    let bytes = weight(&source, &query, &winners, &fetched)?;
+    let work = move || build_rows(&source, &query, &winners, &fetched);
+    compute.run_sized(bytes, work).await?
+}
+
+/// Reserves memory for the result documents, estimated from each segment's average row size.
+async fn work(source: &Source, rows: &BTreeMap<usize, Vec<u32>>) -> Result<Option<Permit>> {
+    let bytes = rows.iter().map(|(number, rows)| {
+        let segment = source.segments.get(*number).map(SegmentReader::segment);
+        let bytes = segment.map_or(0, |segment| segment.logical_bytes / segment.rows.max(1));
+        bytes.saturating_mul(rows.len() as u64)
+    });
+    let bytes = bytes.fold(0, u64::saturating_add);
+    match bytes < COUNTED_BYTES_MIN {
+        true => Ok(None),
+        false => Ok(Some(source.cache.reserve_work(bytes).await?)),
+    }
+}
+
+/// Estimates the input bytes of the result rows; `u64::MAX` if there are too many to size individually.
+fn weight(
+    source: &Source,
+    query: &BoundQuery,
+    winners: &[Winner],
+    fetched: &FetchedRows,
+) -> Result<u64> {
+    if query.is_bare() && !source.explains {
+        return Ok(size_of_val(winners) as u64);
+    }
+    // Computed values can be arbitrarily expensive.
+    if winners.len() > WEIGHED_MAX || !query.compute.is_empty() {
+        return Ok(u64::MAX);
+    }
+    let weights = winners.iter().map(|winner| match winner.place {
+        _ if query.is_bare() => Ok(0),
+        RowAddress::Tail { chunk, row } => {
+            Ok(rows::row_bytes(source.tail.chunks[chunk].rows(), row))
+        }
+        RowAddress::Segment { segment, row } => {
+            let (batch, at) = fetched.place(segment, row)?;
+            Ok(rows::row_bytes(&fetched.batches[batch], at))
+        }
+    });
+    weights.sum()
+}
+
+/// The columns needed to build the result rows.
+pub(super) fn wanted(query: &BoundQuery) -> Columns {
+    let mut columns = Columns::default();
+    columns
+        .attrs
+        .extend(query.include.iter().map(|(_, attr)| *attr));
+    for (_, compute) in &query.compute {
+        compute.columns(&mut columns);
+    }
+    columns
+}
+
+fn page(query: &BoundQuery, winners: Vec<Winner>) -> Vec<Winner> {
+    let page = winners.into_iter().skip(query.offset);
+    page.take(query.limit).collect()
+}
+
+fn build_rows(
+    source: &Source,
+    query: &BoundQuery,
+    winners: &[Winner],
+    fetched: &FetchedRows,
+) -> Result<Vec<Row>> {
+    let mut rows = Vec::with_capacity(winners.len());
+    // Per source batch: the index of each winner and its offset in the batch.
+    let mut places: BTreeMap<(bool, usize), Vec<(usize, u32)>> = BTreeMap::new();
+    for (at, winner) in winners.iter().enumerate() {
+        let attributes = match winner.place {
+            _ if query.is_bare() => Vec::new(),
+            RowAddress::Tail { chunk, row } => {
+                // A chunk's row count fits in a u32.
+                places
+                    .entry((true, chunk))
+                    .or_default()
+                    .push((at, row as u32));
+                included(query, source.tail.chunks[chunk].rows(), row)
+            }
+            RowAddress::Segment { segment, row } => {
+                let (number, row) = fetched.place(segment, row)?;
+                places
+                    .entry((false, number))
+                    .or_default()
+                    .push((at, row as u32));
+                included(query, &fetched.batches[number], row)
+            }
+        };
+        rows.push(Row {
+            id: winner.id.clone(),
+            dist: winner.dist,
+            attributes,
+            computed: Vec::new(),
+            explained: match source.explains {
+                true => vec![explanation(source, query.offset + at + 1, winner)?],
+                false => Vec::new(),
+            },
+        });
+    }
+    if query.compute.is_empty() {
+        return Ok(rows);
+    }
+    for ((in_tail, number), places) in places {
+        let chosen: Vec<u32> = places.iter().map(|(_, row)| *row).collect();
+        let batch = match in_tail {
+            true => rows::align(source.tail.chunks[number].rows(), &source.schema)?,
+            false => fetched.batches[number].clone(),
+        };
+        let mut batch = rows::take_rows(&batch, &chosen)?;
+        if let Some(texts) = &source.texts {
+            let of_batch = places.iter().map(|(at, _)| winners[*at].place);
+            batch = texts.with_scores(&of_batch.collect::<Vec<_>>(), &batch)?;
+        }
+        for (name, compute) in &query.compute {
+            let values = match (compute, &source.texts) {
+                (BoundCompute::Highlight { .. }, Some(texts)) => texts.highlight(compute, &batch),
+                _ => {
+                    let numbers = compute.eval(&batch).into_iter();
+                    numbers
+                        .map(|number| number.map(ComputedValue::Dist))
+                        .collect()
+                }
+            };
+            for ((at, _), value) in places.iter().zip(values) {
+                rows[*at]
+                    .computed
+                    .extend(value.map(|value| (Arc::clone(name), value)));
+            }
+        }
+    }
+    Ok(rows)
+}
+
+/// Explains a row's rank. The query-level fields are filled in later.
+fn explanation(source: &Source, rank: usize, winner: &Winner) -> Result<Explanation> {
+    let terms = source
+        .texts
+        .as_ref()
+        .map(|texts| texts.terms_of(winner.place));
+    Ok(Explanation {
+        query: 0,
+        rank,
+        dist: winner.dist,
+        terms: terms.transpose()?.unwrap_or_default(),
+        filtered_out: 0,
+    })
+}
+
+fn included(query: &BoundQuery, batch: &RecordBatch, row: usize) -> Vec<(Arc<str>, Value)> {
+    let values = query
+        .include
+        .iter()
+        .map(|(name, attr)| (Arc::clone(name), rows::value_at(batch, *attr, row)));
+    values.filter(|(_, value)| *value != Value::Null).collect()
+}
+
+/// Looks up documents by id in the segments of a view, reading `attrs`. Errors: from the readers. Cancel safe.
+pub(crate) async fn stored_documents(
+    namespace: &Namespace,
+    view: &View,
+    ids: &[DocId],
+    attrs: &[AttrId],
+) -> Result<HashMap<DocId, RecordBatch>> {
+    if view.segments.is_empty() {
+        return Ok(HashMap::new());
+    }
+    let live = namespace.live_rows(view).await?;
+    documents(&view.segments, &live, ids, attrs).await
+}
+
+/// Looks up live documents by id. Each is a one-row batch with `id` and those `attrs` that its segment has (the others read as
+/// null). Ids that are live in no segment are omitted.
+///
+/// `live` holds the visible rows of each segment. Errors: from the readers. Cancel safe.
+pub(super) async fn documents(
+    segments: &[SegmentReader],
+    live: &[Arc<RowMask>],
+    ids: &[DocId],
+    attrs: &[AttrId],
+) -> Result<HashMap<DocId, RecordBatch>> {
+    let (ids, attrs): (Arc<[DocId]>, Arc<[AttrId]>) = (ids.into(), attrs.into());
+    let reads: Vec<_> = segments
+        .iter()
+        .zip(live)
+        .map(|(reader, live)| {
+            let (ids, attrs) = (Arc::clone(&ids), Arc::clone(&attrs));
+            documents_of(reader.clone(), Arc::clone(live), ids, attrs)
+        })
+        .collect();
+    let read: Vec<Vec<SegmentBatch>> = stream::iter(reads)
+        .buffered(SEGMENTS_AT_ONCE)
+        .try_collect()
+        .await?;
+    let mut documents = HashMap::new();
+    for SegmentBatch { batch, .. } in read.into_iter().flatten() {
+        for row in 0..batch.num_rows() {
+            let id = rows::id_at(rows::id_column(&batch), row);
+            documents.insert(id, batch.slice(row, 1));
+        }
+    }
+    Ok(documents)
+}
+
+async fn documents_of(
+    reader: SegmentReader,
+    live: Arc<RowMask>,
+    ids: Arc<[DocId]>,
+    attrs: Arc<[AttrId]>,
+) -> Result<Vec<SegmentBatch>> {
+    let found = reader.find(&ids).await;
+    let found = found.map_err(|error| of_segment(error, reader.segment()))?;
+    let found = found.into_iter().flatten();
+    let mut rows: Vec<u32> = found.filter(|row| live.contains(*row as usize)).collect();
+    rows.sort_unstable();
+    rows.dedup();
+    match rows.is_empty() {
+        true => Ok(Vec::new()),
+        false => read(&reader, rows, &attrs, true).await,
+    }
+}

@@ -1,0 +1,447 @@
+//! Segments that are searched as one index in memory.
+//!
+//! Each segment has its own clusters, which hold only some of the nearest rows. The codes of frequently searched segments are
+//! joined in the background. A search then probes a single index, at a fraction of the cost of probing each segment.
+
+use std::cell::LazyCell;
+use std::pin::pin;
+use std::sync::{Arc, Weak};
+
+use futures::future;
+
+use super::exact::{ROWS_LOOKED_UP_MAX, rerank};
+use super::near::{ClusteredPart, INLINE_SCAN_BYTES, NearestQuery};
+use super::partial::{IndexLookup, Masks, PartialIndexes};
+use super::segment::SegmentTop;
+use super::warmup::WarmupJob;
+use crate::error::Result;
+use crate::runtime::ComputePool;
+use crate::runtime::allocator::use_huge_pages;
+use crate::segment::SegmentReader;
+use crate::store::cache::BlockCache;
+use crate::telemetry::Span;
+use crate::types::AttrId;
+use crate::vector::ivf::{Candidate, JointIndex, RowSlot, ScanFilter, Search, SlotFilter};
+
+/// Row lookups that cost as much as picking the matches from one cluster.
+const ROWS_A_CLUSTER: usize = 2;
+/// If at most one row in this many matches, the codes of the others are mostly skipped.
+const PICKED_ONE_IN: usize = 32;
+
+/// A filter gets a partial index if it matches at most one in this many joined rows. Together, these indexes may add the same
+/// fraction to the memory of the joined codes.
+const PARTIAL_ONE_IN: usize = 8;
+
+/// The share of that memory that slot filters may take.
+const SLOT_FILTERS_ONE_IN: u64 = 32;
+/// Rows that can be marked in a slot filter for the cost of indexing one.
+const MARKED_A_ROW: usize = 100;
+
+/// The joined codes of a set of segments.
+#[derive(Debug)]
+pub(crate) struct JoinedIndex {
+    joint: JointIndex,
+    partial: PartialIndexes<JointIndex>,
+    /// Partial indexes of broader filters. The cache owns them and keeps them in spare memory.
+    large: PartialIndexes<Weak<JointIndex>>,
+    slot_filters: PartialIndexes<SlotFilter>,
+    /// The hash of each segment's index file.
+    members: Vec<u128>,
+}
+
+/// The segments of a search that share a joined index.
+#[derive(Debug)]
+pub(super) struct JoinedParts {
+    shared: Arc<JoinedIndex>,
+    /// Each segment with its position among the members.
+    segments: Vec<(usize, ClusteredPart)>,
+}
+
+/// The strategy for finding the nearest matching rows in a joined index.
+#[derive(Debug)]
+enum Strategy {
+    /// Search a partial index of the matches.
+    Partial(Arc<JointIndex>),
+    /// Score the code of each match, as there are few.
+    CodesByRow,
+    /// Probe clusters through a cached slot filter.
+    Slots(Arc<SlotFilter>),
+    /// Probe clusters through a slot filter built for this search.
+    Pick,
+    /// Scan all codes of the clusters near the query.
+    ProbeClusters,
+}
+
+/// A pending build of a partial index or slot filter over a filter's matches.
+#[derive(Debug)]
+pub(super) struct PartialBuild {
+    shared: Arc<JoinedIndex>,
+    masks: Masks,
+    kind: BuildKind,
+}
+
+#[derive(Debug)]
+enum BuildKind {
+    Index,
+    /// An index that the cache keeps under a key.
+    LargeIndex(Arc<BlockCache>, Arc<str>),
+    SlotFilter,
+}
+
+/// Returns the joined index that contains a segment, and the segment's position among its members.
+pub(crate) fn joined_index(
+    reader: &SegmentReader,
+    attribute: AttrId,
+) -> Option<(Arc<JoinedIndex>, usize)> {
+    let found: Arc<JoinedIndex> = reader
+        .cache()
+        .codes((reader.shortcuts(), attribute.0), || key(reader, attribute))?;
+    let hash = reader.segment().index.hash;
+    let place = found.members.iter().position(|member| *member == hash)?;
+    Some((found, place))
+}
+
+/// Caches the joined codes of `segments` and releases their individual codes.
+pub(super) fn keep(joint: JointIndex, segments: &[SegmentReader], attribute: AttrId) {
+    // Each segment's key maps to the index and is charged an equal share.
+    let n_bytes = joint.memory_bytes()
+        + joint.memory_bytes() / PARTIAL_ONE_IN as u64
+        + joint.memory_bytes() / SLOT_FILTERS_ONE_IN;
+    let n_bytes = n_bytes / segments.len().max(1) as u64;
+    let members = segments.iter().map(|reader| reader.segment().index.hash);
+    let shared = Arc::new(JoinedIndex {
+        joint,
+        partial: PartialIndexes::default(),
+        large: PartialIndexes::default(),
+        slot_filters: PartialIndexes::default(),
+        members: members.collect(),
+    });
+    for reader in segments {
+        reader.release_codes(attribute);
+        let cache = reader.cache();
+        cache.keep_codes(&key(reader, attribute), Arc::clone(&shared), n_bytes);
+    }
+}
+
+fn key(reader: &SegmentReader, attribute: AttrId) -> Arc<str> {
+    format!("{}#{}/joined", reader.segment().index.path, attribute.0).into()
+}
+
+/// Removes the joined segments from `indexed` and groups them by joined index.
+pub(super) fn take(indexed: &mut Vec<ClusteredPart>, attribute: AttrId) -> Vec<JoinedParts> {
+    let mut joined: Vec<JoinedParts> = Vec::new();
+    let mut apart: Vec<ClusteredPart> = Vec::new();
+    for one in indexed.drain(..) {
+        let found = joined_index(&one.part.reader, attribute);
+        let Some((shared, place)) = found else {
+            apart.push(one);
+            continue;
+        };
+        let is_same = |joined: &&mut JoinedParts| Arc::ptr_eq(&joined.shared, &shared);
+        match joined.iter_mut().find(is_same) {
+            Some(joined) => joined.segments.push((place, one)),
+            None => joined.push(JoinedParts {
+                shared,
+                segments: vec![(place, one)],
+            }),
+        }
+    }
+    *indexed = apart;
+    joined
+}
+
+/// Moves segments back to `indexed` if those that survived pruning hold few of the joined rows: their own clusters contain fewer
+/// rows that cannot match.
+pub(super) fn put_back(joined: &mut Vec<JoinedParts>, indexed: &mut Vec<ClusteredPart>) {
+    const ONE_IN: usize = 4;
+    joined.retain_mut(|joined| {
+        let rows = joined.segments().map(|one| one.clusters.clusters.rows());
+        let are_few = ONE_IN * rows.sum::<usize>() < joined.shared.joint.clusters().rows();
+        if are_few {
+            let segments = joined.segments.drain(..);
+            indexed.extend(segments.map(|(_, one)| ClusteredPart {
+                is_joined: true,
+                ..one
+            }));
+        }
+        !are_few
+    });
+}
+
+/// Finds the nearest rows in joined segments. Errors: from the readers, naming the segment. Cancel safe.
+pub(super) async fn search(
+    joined: Vec<JoinedParts>,
+    wanted: NearestQuery<'_>,
+) -> Result<Vec<SegmentTop>> {
+    let joined = match <[JoinedParts; 1]>::try_from(joined) {
+        Ok([only]) => return only.search(wanted).await,
+        Err(several) => several,
+    };
+    let found = joined.into_iter().map(|joined| joined.search(wanted));
+    let found = future::try_join_all(found).await?;
+    Ok(found.into_iter().flatten().collect())
+}
+
+impl JoinedParts {
+    pub(super) fn segments(&self) -> impl Iterator<Item = &ClusteredPart> {
+        self.segments.iter().map(|(_, one)| one)
+    }
+
+    async fn search(self, wanted: NearestQuery<'_>) -> Result<Vec<SegmentTop>> {
+        let Some((_, first)) = self.segments.first() else {
+            return Ok(Vec::new());
+        };
+        let span = Span::child("search.clusters");
+        span.number("elacsym.segments", self.segments.len());
+        let missed = self.segments.iter();
+        let missed = missed.map(|(_, one)| one.part.missed(wanted.attribute));
+        let missed = missed.fold(1.0, f64::min);
+        let strategy = self.strategy(wanted, missed);
+        let (joint, matching) = match &strategy {
+            Strategy::Partial(index) => (&**index, index.clusters().rows()),
+            _ => (&self.shared.joint, self.matching()),
+        };
+        let clusters = joint.clusters();
+        let near = clusters.clusters_near_matching(wanted.count, matching, missed);
+        // An index has no clusters if no matching row has a vector.
+        let last = clusters.len().checked_sub(1);
+        let all = last.map_or(0, |last| clusters.scan_range(last).end);
+        let n_bytes = all / clusters.len().max(1) * near;
+        let (compute, reader) = (Arc::clone(&first.part.compute), first.part.reader.clone());
+        let search = joint.search(wanted.vector, wanted.count, matching, missed);
+        let is_short = match strategy {
+            Strategy::Partial(_) | Strategy::Slots(_) | Strategy::ProbeClusters => {
+                n_bytes as u64 <= INLINE_SCAN_BYTES
+            }
+            Strategy::CodesByRow => matching <= ROWS_LOOKED_UP_MAX,
+            Strategy::Pick => false,
+        };
+        let work = move || {
+            let joint = &self.shared.joint;
+            let (found, n_bytes) = match strategy {
+                Strategy::Partial(index) => index.scan(search, ScanFilter::All),
+                Strategy::Slots(filter) => joint.scan(search, ScanFilter::Slots(&filter)),
+                Strategy::CodesByRow => self.score_rows(search),
+                Strategy::Pick => joint.scan(
+                    search,
+                    ScanFilter::Slots(&slot_filter(joint, &self.masks())),
+                ),
+                Strategy::ProbeClusters => self.probe_clusters(search),
+            };
+            (self.of_segments(found), n_bytes, self.segments)
+        };
+        let (found, n_bytes, segments) = compute
+            .run_sized(if is_short { 0 } else { u64::MAX }, work)
+            .await?;
+        reader.count_codes(n_bytes as u64);
+        let segments: Vec<ClusteredPart> = segments.into_iter().map(|(_, one)| one).collect();
+        span.scope(pin!(rerank(&segments, found, wanted))).await
+    }
+
+    /// Chooses a search strategy. Schedules an index build for a filter that recurs often enough to amortize it.
+    fn strategy(&self, wanted: NearestQuery<'_>, missed: f64) -> Strategy {
+        let (clusters, matching) = (self.shared.joint.clusters(), self.matching());
+        let masks = LazyCell::new(|| self.masks());
+        let is_narrow = matching <= clusters.rows() / PARTIAL_ONE_IN;
+        if matching > 0 && is_narrow {
+            match self.shared.partial.find(&masks, matching) {
+                IndexLookup::Index(index) => return Strategy::Partial(index),
+                IndexLookup::Due => self.note_build(BuildKind::Index),
+                IndexLookup::Nothing => {}
+            }
+        }
+        let near = clusters.clusters_near_matching(wanted.count, matching, missed);
+        if matching <= wanted.count.max(ROWS_A_CLUSTER * near) {
+            return Strategy::CodesByRow;
+        }
+        if 4 * matching < 3 * clusters.rows() {
+            match self
+                .shared
+                .slot_filters
+                .find(&masks, matching / MARKED_A_ROW)
+            {
+                IndexLookup::Index(filter) if is_narrow || !filter.is_correlated() => {
+                    return Strategy::Slots(filter);
+                }
+                IndexLookup::Index(filter) => {
+                    let index = self.large_index(&masks, wanted.attribute);
+                    return index.map_or(Strategy::Slots(filter), Strategy::Partial);
+                }
+                IndexLookup::Due => self.note_build(BuildKind::SlotFilter),
+                IndexLookup::Nothing => {}
+            }
+        }
+        if matching <= clusters.rows() / PICKED_ONE_IN {
+            Strategy::Pick
+        } else {
+            Strategy::ProbeClusters
+        }
+    }
+
+    /// Finds the index of a broad filter that is correlated with the vectors. Queries far from its rows need many clusters, and
+    /// only an index of these rows has measured how many.
+    fn large_index(&self, masks: &Masks, attribute: AttrId) -> Option<Arc<JointIndex>> {
+        match self.shared.large.find(masks, self.matching()) {
+            IndexLookup::Index(index) => index.upgrade().or_else(|| {
+                self.shared.large.evict(masks);
+                None
+            }),
+            IndexLookup::Due => {
+                let reader = &self.segments().next()?.part.reader;
+                let key = format!("{}/partial", key(reader, attribute));
+                self.note_build(BuildKind::LargeIndex(
+                    Arc::clone(reader.cache()),
+                    key.into(),
+                ));
+                None
+            }
+            IndexLookup::Nothing => None,
+        }
+    }
+
+    fn note_build(&self, kind: BuildKind) {
+        if let Some((_, first)) = self.segments.first() {
+            first.part.warmup.note(WarmupJob::Build(PartialBuild {
+                shared: Arc::clone(&self.shared),
+                masks: self.masks(),
+                kind,
+            }));
+        }
+    }
+
+    /// The number of matching rows across all segments.
+    fn matching(&self) -> usize {
+        self.segments.iter().map(|(_, one)| one.matching).sum()
+    }
+
+    /// Probes the clusters near the query. Also returns the bytes of codes scanned.
+    fn probe_clusters(&self, search: Search) -> (Vec<Candidate>, usize) {
+        let joint = &self.shared.joint;
+        let mut live = vec![None; self.shared.members.len()];
+        for (member, one) in &self.segments {
+            live[*member] = Some(&*one.part.live);
+        }
+        let matches = |number| {
+            let (member, row) = joint.row(number);
+            live[member].is_some_and(|live| live.contains(row as usize))
+        };
+        // Comparing total row counts is not enough: some rows may have no vector.
+        let is_whole = |(_, one): &(usize, ClusteredPart)| one.matching == one.part.live.len();
+        let all = self.segments.len() == live.len() && self.segments.iter().all(is_whole);
+        let matches = if all {
+            ScanFilter::All
+        } else {
+            ScanFilter::Rows(&matches)
+        };
+        joint.scan(search, matches)
+    }
+
+    /// The rows that match, by segment.
+    fn masks(&self) -> Masks {
+        let segments = self.segments.iter();
+        segments
+            .map(|(member, one)| (*member, Arc::clone(&one.part.live)))
+            .collect()
+    }
+
+    /// Scores the code of each matching row.
+    fn score_rows(&self, mut search: Search) -> (Vec<Candidate>, usize) {
+        let joint = &self.shared.joint;
+        let mut places: Vec<RowSlot> = places(joint, &self.masks()).collect();
+        let n_bytes = places.len() * joint.clusters().row_bytes();
+        joint.clusters().by_cluster(&mut places, |cluster, places| {
+            search.score_rows(0, cluster, places, joint.bytes(cluster).codes);
+        });
+        (search.finish(), n_bytes)
+    }
+
+    /// Maps candidates from joined row numbers to segment and row.
+    fn of_segments(&self, found: Vec<Candidate>) -> Vec<Candidate> {
+        let found = found.into_iter().filter_map(|found| {
+            let (member, row) = self.shared.joint.row(found.row);
+            let index = self
+                .segments
+                .iter()
+                .position(|(place, _)| *place == member)?;
+            Some(Candidate {
+                index: index as u32,
+                row,
+                ..found
+            })
+        });
+        found.collect()
+    }
+}
+
+impl PartialBuild {
+    /// Runs the build and caches the result with the joined codes. Errors: from the pool.
+    pub(super) async fn run(self, compute: &ComputePool) -> Result<()> {
+        let make = move || {
+            let (
+                JoinedIndex {
+                    joint,
+                    partial,
+                    large,
+                    slot_filters,
+                    ..
+                },
+                masks,
+            ) = (&*self.shared, &self.masks);
+            match self.kind {
+                BuildKind::Index => {
+                    let index = partial_index(joint, places(joint, masks).collect());
+                    let n_bytes = index.memory_bytes();
+                    partial.keep(
+                        masks,
+                        index,
+                        n_bytes,
+                        joint.memory_bytes() / PARTIAL_ONE_IN as u64,
+                    );
+                }
+                BuildKind::LargeIndex(cache, key) => {
+                    cache.evict_codes(&key, |_| false);
+                    let places: Vec<RowSlot> = places(joint, masks).collect();
+                    let row_bytes = joint.memory_bytes() / joint.clusters().rows() as u64;
+                    // The build holds two copies of the codes.
+                    if 2 * row_bytes * places.len() as u64 <= cache.spare_bytes() {
+                        let index = Arc::new(partial_index(joint, places));
+                        // A budget of one: the key holds a single index.
+                        large.keep(masks, Arc::downgrade(&index), 1, 1);
+                        let n_bytes = index.memory_bytes();
+                        cache.keep_in_spare(&key, index, n_bytes);
+                    }
+                }
+                BuildKind::SlotFilter => {
+                    let filter = slot_filter(joint, masks);
+                    let n_bytes = filter.memory_bytes();
+                    slot_filters.keep(
+                        masks,
+                        filter,
+                        n_bytes,
+                        joint.memory_bytes() / SLOT_FILTERS_ONE_IN,
+                    );
+                }
+            }
+        };
+        compute.run_background(make).await
+    }
+}
+
+/// The index positions of the rows in `masks`.
+fn places(joint: &JointIndex, masks: &Masks) -> impl Iterator<Item = RowSlot> {
+    masks.iter().flat_map(|(member, mask)| {
+        // A segment's row count fits in a u32.
+        let numbers = mask.iter().map(|row| joint.number(*member, row as u32));
+        numbers.filter_map(|number| joint.slots().place(number))
+    })
+}
+
+fn partial_index(joint: &JointIndex, mut places: Vec<RowSlot>) -> JointIndex {
+    let index = joint.partial(&mut places);
+    index.arrays().for_each(use_huge_pages);
+    index
+}
+
+fn slot_filter(joint: &JointIndex, masks: &Masks) -> SlotFilter {
+    SlotFilter::new(joint.clusters(), places(joint, masks))
+}

@@ -1,0 +1,359 @@
+//! The read path: get a sufficiently fresh view, bind the query, scan, fetch the winners.
+//!
+//! Owns: searching the tail and segments together, and the coverage a response reports. Must not know: HTTP, how commits work.
+//! Read `QueryRunner` first, then `scan.rs`, `tail.rs`, `segment.rs`, `merge.rs`, `fetch.rs`. `text.rs` and `by_text.rs` handle
+//! text scores, `totals.rs` aggregates, `matching.rs` writes by filter, `explain_plan.rs` plan descriptions, `recall.rs` recall
+//! measurement.
+//!
+//! Rare branches are boxed: a future is as large as its largest branch, and every query moves it several times.
+
+mod by_text;
+mod choose;
+mod count;
+mod exact;
+mod explain_plan;
+mod explain_rows;
+mod fetch;
+mod joined;
+mod joining;
+mod matching;
+mod merge;
+mod near;
+mod partial;
+mod recall;
+mod sample;
+mod scan;
+mod segment;
+mod source;
+mod subquery;
+mod sum;
+mod tail;
+#[cfg(test)]
+mod tests;
+mod text;
+mod totals;
+mod unread;
+mod warmup;
+
+use std::collections::BTreeSet;
+use std::pin::pin;
+use std::sync::Arc;
+
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use futures::stream::{self, StreamExt, TryStreamExt};
+
+use self::sample::sample_recall;
+use self::scan::{ScanStats, SubqueryOutput};
+use self::source::Source;
+use self::subquery::BoundSubquery;
+use self::warmup::spawn_warmup;
+use crate::error::{ErrorKind, Result};
+use crate::lsm::SegmentId;
+use crate::lsm::state::Lifecycle;
+use crate::namespace::{
+    DueOnRead, FreshView, MissingObject, Namespace, RESTARTS_MAX, ReportDue, Speculation, View,
+    degraded, is_missing, not_found, not_retained, segment_in, while_proving,
+};
+use crate::query;
+use crate::query::cursor::Cursor;
+use crate::query::reply::{Coverage, QueryResponse, SubqueryResult};
+use crate::query::request::QueryRequest;
+use crate::store::StoreKind;
+use crate::telemetry::Span;
+
+pub(crate) use self::count::count_rows;
+pub(crate) use self::fetch::stored_documents;
+#[cfg(test)]
+pub(crate) use self::joined::joined_index;
+pub(crate) use self::matching::matching_ids;
+pub(crate) use self::sum::row_sum;
+
+/// Subqueries of a request that run concurrently. Bounds memory, as each scans segments.
+const SUBQUERIES_AT_ONCE: usize = 2;
+
+/// The execution of one query request.
+pub(crate) struct QueryRunner<'a> {
+    pub(crate) request: &'a QueryRequest,
+    pub(crate) report: ReportDue,
+}
+
+/// The result of a speculative query: valid only if its view proves current.
+type SpeculativeResult = Result<QueryResponse>;
+
+impl QueryRunner<'_> {
+    /// Runs all subqueries on one state, at the requested consistency. `opened` is the view of a namespace that this request
+    /// opened, which satisfies any consistency. Cancel safe.
+    ///
+    /// If a segment is replaced and deleted during the read, the query restarts on a newer view. Errors: `Corrupted`, naming the
+    /// object and segment, if an object that the newest state references is missing or corrupt and the query does not allow
+    /// degraded results; `NotFound` if the namespace was dropped.
+    pub(crate) async fn run(
+        &self,
+        namespace: &Arc<Namespace>,
+        opened: Option<FreshView<SpeculativeResult>>,
+    ) -> Result<QueryResponse> {
+        let Self { request, report } = *self;
+        let FreshView {
+            mut view,
+            mut early,
+        } = match (opened, namespace.shared.bucket.kind()) {
+            (Some(opened), _) => opened,
+            (None, StoreKind::Http) => Box::pin(self.run_while_proving(namespace)).await?,
+            // These stores respond too quickly for speculation to pay off.
+            (None, StoreKind::Local | StoreKind::Memory) => FreshView {
+                view: namespace.view_at(request.consistency).await?,
+                early: None,
+            },
+        };
+        namespace.touch();
+        view.note_read();
+        report(namespace, DueOnRead::Upkeep(&view));
+        if let Some(as_of) = request.as_of {
+            view = Box::pin(namespace.view_as_of(as_of, view)).await?;
+        }
+        let mut restarts = 0;
+        // Segments that a degraded query skips. Each iteration restarts or skips one more.
+        let mut left_out = BTreeSet::new();
+        loop {
+            let answer = match early.take() {
+                Some(early) => early,
+                None => self.run_view(namespace, &view, &left_out).await,
+            };
+            let error = match answer {
+                Err(error) => error,
+                answer => return answer,
+            };
+            let damage = match is_missing(&error) {
+                false => error,
+                true => {
+                    let text = error.message().to_owned();
+                    let last = error.duplicate();
+                    match Box::pin(namespace.gone(error)).await? {
+                        MissingObject::Lost(damage) => damage,
+                        MissingObject::Replaced(newest) if request.as_of.is_some() => {
+                            return Err(not_retained(&namespace.name, view.seq, newest.seq));
+                        }
+                        MissingObject::Replaced(_) if restarts == RESTARTS_MAX => return Err(last),
+                        MissingObject::Replaced(newest) => {
+                            restarts += 1;
+                            view = newest;
+                            tracing::info!(
+                                namespace = %namespace.name,
+                                error = text,
+                                "object is missing, restarting query on a newer state"
+                            );
+                            continue;
+                        }
+                    }
+                }
+            };
+            report(namespace, DueOnRead::Repair(&damage));
+            if damage.kind() != ErrorKind::Corrupted || !request.allow_degraded {
+                return Err(damage);
+            }
+            match segment_in(&damage, &view) {
+                Some(segment) if left_out.insert(segment) => namespace.shared.note_damage(&damage),
+                _ => return Err(damage),
+            }
+        }
+    }
+
+    /// Runs the request on one view, skipping the segments in `left_out`.
+    async fn run_view(
+        &self,
+        namespace: &Arc<Namespace>,
+        view: &Arc<View>,
+        left_out: &BTreeSet<SegmentId>,
+    ) -> Result<QueryResponse> {
+        let shared = &namespace.shared;
+        if view.state.life != Lifecycle::Live {
+            return Err(not_found(&namespace.name));
+        }
+        let began_ms = shared.clock.monotonic_ms();
+        let planning = Span::child("plan");
+        let bound = subquery::bind_all(self.request, &view.schema)?;
+        if !self.request.explain {
+            subquery::permit(&bound, view)?;
+        }
+        drop(planning);
+        let live = match left_out.is_empty() {
+            true => namespace.live_rows(view).await?,
+            false => Box::pin(namespace.live_rows_without(view, left_out)).await?,
+        };
+        let degraded = degraded(view, left_out);
+        let n_left_out = degraded
+            .as_ref()
+            .map_or(0, |lost| lost.segments.len() as u64);
+        let source = Source::of(view, live, shared)
+            .with_plan(self.request.plan)
+            .with_target_recall(self.request.target_recall)
+            .with_explanations(self.request.explain_rows);
+        let SubqueryOutput { found, next, stats } = match self.request.explain {
+            true => SubqueryOutput {
+                found: vec![
+                    Box::pin(explain_plan::of(&source, view.seq, self.request, &bound)).await?,
+                ],
+                next: None,
+                stats: ScanStats::default(),
+            },
+            false => run_subqueries(namespace, &source, self.request, bound).await?,
+        };
+        let next = next.map(|place| {
+            namespace.keep_past(view);
+            Cursor {
+                namespace: namespace.id(),
+                seq: view.seq,
+                place,
+            }
+        });
+        let elapsed_ms = shared.clock.monotonic_ms().saturating_sub(began_ms);
+        if note_unread(namespace, &source, self.report) {
+            shared.metrics.damage.unindexed_queries_total.inc();
+        }
+        spawn_warmup(namespace, &source);
+        if degraded.is_some() {
+            shared.metrics.damage.degraded_queries_total.inc();
+        }
+        let n_left_out = n_left_out * self.request.asks.len() as u64;
+        let coverage = Coverage {
+            as_of_seq: view.seq,
+            rows_total: source.live_rows(),
+            unindexed_rows: view.tail.live_rows,
+            bytes_total: source.live_bytes(),
+            segments_searched: stats.segments_searched,
+            // Skipped segments are reported separately.
+            segments_pruned: stats.segments_pruned.saturating_sub(n_left_out),
+            execution_us: elapsed_ms * 1_000,
+            // Costs are filled in when the request completes.
+            ..Coverage::default()
+        };
+        Ok(QueryResponse {
+            found,
+            coverage,
+            degraded,
+            next,
+        })
+    }
+
+    /// Gets a sufficiently fresh view while speculatively querying the cached one. The result is kept if the views are the same.
+    async fn run_while_proving(
+        &self,
+        namespace: &Arc<Namespace>,
+    ) -> Result<FreshView<SpeculativeResult>> {
+        let guess = namespace.view();
+        let is_guess = |view: &Arc<View>| view.seq == guess.seq;
+        let early = pin!(self.run_speculatively(namespace, &guess));
+        let (view, early) =
+            while_proving(namespace.view_at(self.request.consistency), is_guess, early).await?;
+        Ok(FreshView {
+            view,
+            early: early.flatten(),
+        })
+    }
+
+    /// Runs the request on an unverified view; `None` for `as_of` requests.
+    async fn run_speculatively(
+        &self,
+        namespace: &Arc<Namespace>,
+        guess: &Arc<View>,
+    ) -> Option<SpeculativeResult> {
+        match self.request.as_of {
+            None => Some(self.run_view(namespace, guess, &BTreeSet::new()).await),
+            Some(_) => None,
+        }
+    }
+}
+
+impl Speculation<SpeculativeResult> for QueryRunner<'_> {
+    fn speculate<'a>(
+        &'a self,
+        namespace: &'a Arc<Namespace>,
+        guess: &'a Arc<View>,
+    ) -> BoxFuture<'a, Option<SpeculativeResult>> {
+        self.run_speculatively(namespace, guess).boxed()
+    }
+}
+
+/// Reports the indexes that a read found unreadable as due for repair. Returns whether there were any.
+fn note_unread(namespace: &Arc<Namespace>, source: &Source, report: ReportDue) -> bool {
+    let unread = source.unread.take();
+    for error in &unread {
+        namespace.shared.note_damage(error);
+        report(namespace, DueOnRead::Repair(error));
+    }
+    !unread.is_empty()
+}
+
+/// Runs the subqueries of a request with bounded concurrency.
+async fn run_subqueries(
+    namespace: &Namespace,
+    source: &Source,
+    request: &QueryRequest,
+    bound: Vec<BoundSubquery>,
+) -> Result<SubqueryOutput<Vec<SubqueryResult>>> {
+    let answers: Vec<SubqueryOutput<SubqueryResult>> = match <[BoundSubquery; 1]>::try_from(bound) {
+        Ok([only]) => vec![run_subquery(namespace, source, only).await?],
+        Err(several) => {
+            let answers: Vec<_> = several
+                .into_iter()
+                .map(|bound| run_subquery(namespace, source, bound))
+                .collect();
+            stream::iter(answers)
+                .buffered(SUBQUERIES_AT_ONCE)
+                .try_collect()
+                .await?
+        }
+    };
+    let mut stats = ScanStats::default();
+    let mut found = Vec::with_capacity(answers.len());
+    let mut next = None;
+    for (at, mut one) in answers.into_iter().enumerate() {
+        if request.explain_rows {
+            Box::pin(explain_rows::complete(
+                source,
+                at,
+                &request.asks[at],
+                &mut one.found,
+            ))
+            .await?;
+        }
+        found.push(one.found);
+        stats.add(one.stats);
+        // At most one cursor: only single-query requests are paginated.
+        next = next.or(one.next);
+    }
+    if let Some(fuse) = request.fuse.clone() {
+        let lists = found.into_iter().map(SubqueryResult::into_rows).collect();
+        let rows = source.compute.run(move || query::fuse::fuse(lists, &fuse));
+        found = vec![SubqueryResult::Rows(rows.await?)];
+    }
+    Ok(SubqueryOutput { found, next, stats })
+}
+
+/// Runs one subquery.
+async fn run_subquery(
+    namespace: &Namespace,
+    source: &Source,
+    bound: BoundSubquery,
+) -> Result<SubqueryOutput<SubqueryResult>> {
+    let (span, began_us) = (Span::child("search"), namespace.shared.clock.monotonic_us());
+    let kind = bound.kind();
+    let answered = match bound {
+        BoundSubquery::Rows(query) => {
+            let answered = span.scope(pin!(scan::run(source, &query))).await?;
+            if answered.stats.by_codes {
+                sample_recall(namespace, source, &query, &answered.found);
+            }
+            answered.map(SubqueryResult::Rows)
+        }
+        BoundSubquery::Totals(plan) => span.scope(Box::pin(totals::run(source, &plan))).await?,
+        BoundSubquery::Recall(asked) => span.scope(Box::pin(recall::run(source, &asked))).await?,
+    };
+    span.text("elacsym.kind", kind)
+        .number("elacsym.segments", answered.stats.segments_searched);
+    let seconds = namespace.shared.clock.seconds_since(began_us);
+    let metrics = &namespace.shared.metrics.query;
+    metrics.observe(kind, seconds, answered.stats.scanned_rows);
+    Ok(answered)
+}

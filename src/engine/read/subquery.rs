@@ -1,0 +1,181 @@
+//! Binds the subqueries of a request to a schema.
+
+use std::sync::Arc;
+
+use super::recall::BoundRecall;
+use crate::error::{Error, Result};
+use crate::filter::Columns;
+use crate::lsm::indexing;
+use crate::namespace::View;
+use crate::query::order::OrderBy;
+use crate::query::request::{QueryRequest, Subquery};
+use crate::query::{self, BoundQuery, BoundRank, BoundTotals};
+use crate::types::{NamespaceSchema, limits};
+
+/// A subquery bound to the schema of a view.
+pub(super) enum BoundSubquery {
+    Rows(Arc<BoundQuery>),
+    Totals(Arc<BoundTotals>),
+    Recall(Arc<BoundRecall>),
+}
+
+impl BoundSubquery {
+    fn of(ask: &Subquery, schema: &NamespaceSchema) -> Result<Self> {
+        Ok(match ask {
+            Subquery::Rows(query) => Self::Rows(Arc::new(query::bind(query, schema)?)),
+            Subquery::Totals(asked) => Self::Totals(Arc::new(BoundTotals::bind(asked, schema)?)),
+            Subquery::Recall(asked) => Self::Recall(Arc::new(BoundRecall::bind(asked, schema)?)),
+        })
+    }
+
+    /// The attributes whose indexes the subquery uses if segments have them: filter, sort and group keys. Sums, scores and
+    /// per-group limits read every matching row regardless.
+    fn indexed_attributes(&self) -> Columns {
+        let (filter, mut needed) = match self {
+            Self::Rows(query) => {
+                let mut columns = Columns::default();
+                if let BoundRank::Order(order) = &query.rank
+                    && order.per.is_none()
+                    && let OrderBy::Keys(keys) = &order.by
+                {
+                    keys.iter().for_each(|key| columns.add(key.target));
+                }
+                columns
+                    .texts
+                    .extend(query.texts.iter().map(|text| text.attr));
+                (query.filter.as_ref(), columns)
+            }
+            Self::Totals(totals) => {
+                let mut columns = Columns::default();
+                columns.attrs.extend(totals.group_attributes());
+                (totals.filter.as_ref(), columns)
+            }
+            Self::Recall(asked) => (asked.filter(), Columns::default()),
+        };
+        if let Some(filter) = filter {
+            filter.columns(&mut needed);
+        }
+        needed
+    }
+
+    /// The metric label for this kind of subquery.
+    pub(super) fn kind(&self) -> &'static str {
+        match self {
+            Self::Rows(query) => match &query.rank {
+                BoundRank::Vector { .. } => "vector",
+                BoundRank::Order(order) => match order.by {
+                    OrderBy::Keys(_) => "order",
+                    OrderBy::Score(_) => "score",
+                },
+            },
+            Self::Totals(_) => "aggregate",
+            Self::Recall(_) => "recall",
+        }
+    }
+}
+
+/// Checks that each subquery may scan the segments that lack an index it needs.
+///
+/// Errors: `Unavailable` with code `index_building`, for the first that may not.
+pub(super) fn permit(bound: &[BoundSubquery], view: &View) -> Result<()> {
+    if !view.lacks_index() {
+        return Ok(());
+    }
+    let permit = |bound: &BoundSubquery| {
+        let needed = bound.indexed_attributes();
+        indexing::permit(&view.state, &view.schema, &needed.attrs, &needed.texts)
+    };
+    bound.iter().try_for_each(permit)
+}
+
+/// Binds all subqueries of a request.
+///
+/// Errors: `InvalidRequest` for no or too many subqueries, for more patterns in total than one filter may have, and for any
+/// invalid subquery.
+pub(super) fn bind_all(
+    request: &QueryRequest,
+    schema: &NamespaceSchema,
+) -> Result<Vec<BoundSubquery>> {
+    let within = |what: &str, least: usize, most: usize, found: usize| match found {
+        found if (least..=most).contains(&found) => Ok(()),
+        _ => Err(Error::invalid(format!(
+            "{what}: expected {least} to {most}, found {found}"
+        ))),
+    };
+    within("`queries`", 1, limits::SUBQUERIES_MAX, request.asks.len())?;
+    let patterns = request.asks.iter().map(Subquery::patterns).sum();
+    let most = limits::FILTER_PATTERNS_MAX;
+    within("patterns of one request", 0, most, patterns)?;
+    let clauses = request.asks.iter().map(Subquery::clauses).sum();
+    let most = limits::REQUEST_CLAUSES_MAX;
+    within("clauses of scores in one request", 0, most, clauses)?;
+    if let Some(fuse) = &request.fuse {
+        query::fuse::check(fuse, request.asks.len())?;
+        if !request
+            .asks
+            .iter()
+            .all(|ask| matches!(ask, Subquery::Rows(_)))
+        {
+            return Err(Error::invalid(
+                "`rerank_by`: `aggregate_by` returns no rows",
+            ));
+        }
+    }
+    if request.asks.len() > 1 && request.asks.iter().any(|ask| ask.paging().is_on()) {
+        return Err(Error::invalid(
+            "`cursor` needs a single query: not allowed in `queries`",
+        ));
+    }
+    let bound = request.asks.iter().enumerate().map(|(at, ask)| {
+        let bound = BoundSubquery::of(ask, schema);
+        bound.map_err(|error| match request.asks.len() {
+            1 => error,
+            _ => error.within(&format!("queries[{at}]")),
+        })
+    });
+    bound.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::bind_all;
+    use crate::query::request::{
+        Compute, Consistency, Include, Paging, Query, QueryRequest, RankBy, ScoreExpr,
+    };
+    use crate::types::{AttributeType, NamespaceSchema, ScalarType};
+
+    /// A query that computes sums with the given clause counts, each including the sum itself.
+    fn computing(clauses: &[usize]) -> Query {
+        let sum = |clauses: &usize| {
+            let one = ScoreExpr::Attribute("u".to_owned());
+            Compute::Score(ScoreExpr::Sum(vec![one; clauses - 1]))
+        };
+        let sums = clauses.iter().map(sum);
+        Query {
+            rank_by: RankBy::Id,
+            limit: 1,
+            per: None,
+            offset: 0,
+            paging: Paging::Off,
+            filter: None,
+            include: Include::Nothing,
+            compute: (0..).map(|n: u32| format!("c{n}")).zip(sums).collect(),
+            distance_metric: None,
+            consistency: Consistency::Strong,
+            allow_degraded: false,
+        }
+    }
+
+    #[test]
+    fn clauses_of_all_scores_of_a_request_are_bounded() {
+        let mut schema = NamespaceSchema::default();
+        let kind = AttributeType::Scalar(ScalarType::Uint);
+        schema.add("u", kind, true).expect("legal");
+        let most = QueryRequest::from(computing(&[256; 4]));
+        assert_eq!(bind_all(&most, &schema).expect("binds").len(), 1);
+        let found = bind_all(&QueryRequest::from(computing(&[205; 5])), &schema);
+        let error = found.err().expect("refused");
+        let expected = "clauses of scores in one request: expected 0 to 1024, found 1025";
+        assert!(error.message().contains(expected), "{error}");
+    }
+}

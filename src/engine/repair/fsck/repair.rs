@@ -1,0 +1,302 @@
+//! Repair of the findings that can be reconstructed from intact data.
+//!
+//! A referenced object is never overwritten unless its loss is accepted (`salvage.rs`). Index files are rebuilt from the
+//! documents under a claim and committed to the log. Advisory copies are rewritten with the newest manifest. Name records
+//! are restored byte for byte (`name_repair.rs`). Markers of intact or unreferenced objects are removed. Everything else is
+//! reported with a remedy.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::{CheckReport, Finding, QuarantineStatus, check};
+use crate::catalog::Catalog;
+use crate::error::Result;
+use crate::format::path::{self, KeyKind, NameKey};
+use crate::format::record::{self, Genesis};
+use crate::repair::name_repair::restore_name_record;
+use crate::repair::salvage::accept_loss;
+use crate::repair::{rebuild_index, write_manifest};
+use crate::store::Bucket;
+use crate::types::NamespaceName;
+
+/// The action taken for a finding.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Repair {
+    /// A corrupt or missing index file was rebuilt from the documents under a new key.
+    Rebuilt {
+        /// The replaced file.
+        object: String,
+    },
+    /// An advisory copy or a name record was rewritten.
+    Rewritten {
+        /// The object.
+        object: String,
+    },
+    /// A quarantine marker was removed because its object is intact or unreferenced.
+    Unmarked {
+        /// The object.
+        object: String,
+        /// The marker that was removed.
+        marker: String,
+    },
+    /// A log slot and its documents were discarded with the operator's consent.
+    Lost {
+        /// The slot.
+        object: String,
+    },
+    /// Nothing was done.
+    Left {
+        /// The object.
+        object: String,
+        /// The reason.
+        why: String,
+    },
+}
+
+/// Checks, repairs through `catalog`, and checks again if anything changed.
+pub(crate) async fn check_and_repair(
+    catalog: &Catalog,
+    only: Option<&NamespaceName>,
+    accept_loss: bool,
+    tell: &mut (dyn FnMut(&Finding) + Send),
+    told: &mut (dyn FnMut(&Repair) + Send),
+) -> Result<CheckReport> {
+    let mut found = Vec::new();
+    let mut checked = checked(catalog, only, &mut |finding| {
+        tell(finding);
+        keep(&mut found, finding);
+    })
+    .await?;
+    let mut repairing = Repairer {
+        catalog,
+        names: BTreeMap::new(),
+        rewritten: BTreeSet::new(),
+        left: BTreeSet::new(),
+        changed: false,
+        accept_loss,
+        told,
+    };
+    for finding in &found {
+        repairing.repair(finding).await?;
+    }
+    if repairing.changed {
+        found.clear();
+        checked = self::checked(catalog, only, &mut |finding| keep(&mut found, finding)).await?;
+    }
+    for finding in &found {
+        repairing.conclude(finding, &mut checked).await;
+    }
+    Ok(checked)
+}
+
+async fn checked(
+    catalog: &Catalog,
+    only: Option<&NamespaceName>,
+    tell: &mut (dyn FnMut(&Finding) + Send),
+) -> Result<CheckReport> {
+    let shared = &catalog.shared;
+    let bucket = Arc::clone(&shared.bucket);
+    let (clock, entropy) = (Arc::clone(&shared.clock), Arc::clone(&shared.entropy));
+    check(bucket, clock, entropy, only, tell).await
+}
+
+/// Keeps only findings relevant to repair, since orphans can be numerous.
+fn keep(found: &mut Vec<Finding>, finding: &Finding) {
+    match finding {
+        Finding::Orphan { .. } | Finding::Skipped { .. } => {}
+        finding => found.push(finding.clone()),
+    }
+}
+
+/// A repair in progress.
+struct Repairer<'a> {
+    catalog: &'a Catalog,
+    /// Namespace names by birth record key. `None` if the record is unreadable.
+    names: BTreeMap<String, Option<NamespaceName>>,
+    /// Names whose advisory copies have been written.
+    rewritten: BTreeSet<NamespaceName>,
+    /// Objects already reported as not repaired.
+    left: BTreeSet<String>,
+    changed: bool,
+    accept_loss: bool,
+    told: &'a mut (dyn FnMut(&Repair) + Send),
+}
+
+impl Repairer<'_> {
+    fn leave(&mut self, object: &str, why: &str) {
+        if self.left.insert(object.to_owned()) {
+            let (object, why) = (object.to_owned(), why.to_owned());
+            (self.told)(&Repair::Left { object, why });
+        }
+    }
+
+    async fn repair(&mut self, finding: &Finding) -> Result<()> {
+        match finding {
+            Finding::Damaged { object, .. } | Finding::Missing { object, .. } => {
+                match path::kind_of(object) {
+                    KeyKind::Index => self.rebuild(object).await,
+                    KeyKind::Slot if self.accept_loss => self.give_up(object).await,
+                    KeyKind::Name => self.rewrite_record(object).await,
+                    kind => {
+                        self.leave(object, remedy(kind));
+                        Ok(())
+                    }
+                }
+            }
+            Finding::Advisory { object, .. } => match path::kind_of(object) {
+                KeyKind::Head | KeyKind::Hint => self.rewrite(object).await,
+                _ => {
+                    self.leave(object, "servers ignore it, and will rewrite or delete it");
+                    Ok(())
+                }
+            },
+            Finding::Past { object, .. } => {
+                self.leave(
+                    object,
+                    "already replaced; it expires with the historical states that reference it",
+                );
+                Ok(())
+            }
+            Finding::Orphan { .. } | Finding::Quarantined { .. } | Finding::Skipped { .. } => {
+                Ok(())
+            }
+        }
+    }
+
+    async fn rebuild(&mut self, object: &str) -> Result<()> {
+        let Some(name) = self.name_of(object).await? else {
+            self.leave(
+                object,
+                "the birth record that names its namespace cannot be read",
+            );
+            return Ok(());
+        };
+        match rebuild_index(self.catalog, &name, object).await {
+            Ok(true) => {
+                self.changed = true;
+                let object = object.to_owned();
+                (self.told)(&Repair::Rebuilt { object });
+            }
+            // A server or the operator repaired it meanwhile. The second check confirms that.
+            Ok(false) => self.changed = true,
+            Err(error) => self.leave(object, &error.chain()),
+        }
+        Ok(())
+    }
+
+    async fn give_up(&mut self, object: &str) -> Result<()> {
+        let Some(name) = self.name_of(object).await? else {
+            self.leave(
+                object,
+                "the birth record that names its namespace cannot be read",
+            );
+            return Ok(());
+        };
+        match accept_loss(self.catalog, &name).await {
+            Ok(lost) => {
+                self.changed = true;
+                for object in lost {
+                    (self.told)(&Repair::Lost { object });
+                }
+            }
+            Err(error) => self.leave(object, &error.chain()),
+        }
+        Ok(())
+    }
+
+    async fn rewrite_record(&mut self, object: &str) -> Result<()> {
+        match restore_name_record(self.catalog, object, true).await {
+            Ok(()) => {
+                self.changed = true;
+                let object = object.to_owned();
+                (self.told)(&Repair::Rewritten { object });
+            }
+            Err(error) => self.leave(object, &error.chain()),
+        }
+        Ok(())
+    }
+
+    async fn rewrite(&mut self, object: &str) -> Result<()> {
+        let name = match path::parse_name_key(object) {
+            Ok((name, NameKey::Hint)) => Some(name),
+            _ => self.name_of(object).await?,
+        };
+        let Some(name) = name else {
+            self.leave(
+                object,
+                "the birth record that names its namespace cannot be read",
+            );
+            return Ok(());
+        };
+        if !self.rewritten.contains(&name) {
+            if let Err(error) = write_manifest(self.catalog, &name).await {
+                self.leave(object, &error.chain());
+                return Ok(());
+            }
+            self.rewritten.insert(name);
+            self.changed = true;
+        }
+        let object = object.to_owned();
+        (self.told)(&Repair::Rewritten { object });
+        Ok(())
+    }
+
+    /// Reports remaining corruption and removes obsolete markers.
+    async fn conclude(&mut self, finding: &Finding, checked: &mut CheckReport) {
+        match finding {
+            Finding::Damaged { object, .. } | Finding::Missing { object, .. } => {
+                self.leave(object, remedy(path::kind_of(object)));
+            }
+            Finding::Quarantined {
+                now: QuarantineStatus::Damaged,
+                ..
+            } => {}
+            Finding::Quarantined { object, marker, .. } => {
+                match self.catalog.shared.bucket.delete(marker).await {
+                    Ok(()) => {
+                        checked.quarantined = checked.quarantined.saturating_sub(1);
+                        checked.mended = checked.mended.saturating_sub(1);
+                        let (object, marker) = (object.clone(), marker.clone());
+                        (self.told)(&Repair::Unmarked { object, marker });
+                    }
+                    Err(error) => self.leave(marker, &error.to_string()),
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// The name of the namespace that an object belongs to, by its birth record.
+    async fn name_of(&mut self, object: &str) -> Result<Option<NamespaceName>> {
+        let genesis = path::genesis(path::namespace_of(object));
+        if let Some(known) = self.names.get(&genesis) {
+            return Ok(known.clone());
+        }
+        let bucket: &dyn Bucket = &*self.catalog.shared.bucket;
+        let found = bucket.get(&genesis).await?.into_bytes();
+        let born = found.and_then(|bytes| record::decode::<Genesis>(&genesis, &bytes).ok());
+        let name = match born {
+            Some(Genesis::Created { name }) => NamespaceName::parse(&name).ok(),
+            _ => None,
+        };
+        self.names.insert(genesis, name.clone());
+        Ok(name)
+    }
+}
+
+/// Advice to the operator for an object that cannot be reconstructed.
+fn remedy(kind: KeyKind) -> &'static str {
+    match kind {
+        KeyKind::Documents | KeyKind::Deletions => {
+            "it is the only copy of these documents or deletions: overwrite it from a backup"
+        }
+        KeyKind::Slot => {
+            "it is the only copy of a log entry: overwrite it from a backup, or accept the loss of its documents with --accept-loss"
+        }
+        KeyKind::Manifest => {
+            "older manifests and the log are read instead; it is deleted once two newer ones exist"
+        }
+        KeyKind::Index => "it could not be rebuilt from its documents: see above",
+        _ => "overwrite it from a backup",
+    }
+}

@@ -1,0 +1,46 @@
+//! Checks of single objects. Checks of whole stores are in `src/engine/engine/fsck/`.
+
+use bytes::Bytes;
+
+use super::*;
+use crate::format::deletions;
+use crate::format::references::Bitmap;
+use crate::format::segment::object_ref;
+use crate::lsm::{BitmapLocation, Deletions};
+use crate::runtime::{ManualClock, SeededEntropy};
+use crate::store::object::ObjectBucket;
+use crate::types::Timestamp;
+
+#[tokio::test]
+async fn bitmap_that_is_as_it_was_written_and_not_of_its_segment_is_damaged() {
+    let bucket: Arc<dyn Bucket> = Arc::new(ObjectBucket::memory());
+    let object = Bytes::from(deletions::seal(&deletions::encode(
+        &[1, 5].into_iter().collect(),
+    )));
+    bucket.put("dv", object.clone()).await.expect("a put");
+    for (rows, count, damaged) in [(6, 2, 0), (6, 3, 1), (5, 2, 1)] {
+        let bitmap = Bitmap {
+            deletions: Deletions {
+                generation: 1,
+                rows: count,
+                bitmap: BitmapLocation::Stored(object_ref("dv".to_owned(), &object)),
+            },
+            rows,
+            named_by: "manifest".to_owned(),
+        };
+        let mut checker = Checker {
+            bucket: Arc::clone(&bucket),
+            clock: Arc::new(ManualClock::new(Timestamp(1_700_000_000_000))),
+            entropy: Arc::new(SeededEntropy::new(1)),
+            done: CheckReport::default(),
+            markers: Markers::default(),
+            only: false,
+            tell: &mut |_| {},
+        };
+        let mut gone = Vec::new();
+        let checked = checker.bitmap(&Survey::default(), &bitmap, &mut gone).await;
+        checked.expect("the store answers");
+        assert_eq!(checker.done.damaged, damaged, "{count} of {rows}");
+        assert_eq!(gone, []);
+    }
+}

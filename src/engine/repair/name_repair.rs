@@ -1,0 +1,103 @@
+//! Repair of name records. A record is reconstructed byte for byte from its neighbours or from a live log.
+
+use crate::catalog::{Catalog, TRIES_MAX, born_as, name};
+use crate::error::{Error, Fact, Result};
+use crate::format::path::{self, NameKey};
+use crate::format::record::{self, NameRecord};
+use crate::lsm::state::Lifecycle;
+use crate::types::{NamespaceId, NamespaceName};
+
+/// Rewrites a corrupt name record. If that needs the live log, finds it through the name's hint, or with `search` by
+/// scanning all namespaces at two requests each.
+///
+/// Errors: `Corrupted` if the record cannot be reconstructed; `Unavailable`. Cancel safe.
+pub(super) async fn restore_name_record(catalog: &Catalog, key: &str, search: bool) -> Result<()> {
+    let (name, NameKey::Record(k)) = path::parse_name_key(key)? else {
+        return Err(Error::corrupted(format!(
+            "object `{key}` is not a name record"
+        )));
+    };
+    for _ in 0..TRIES_MAX {
+        let before = recorded_id(catalog, &name, k - 1).await?;
+        let after = recorded_id(catalog, &name, k + 1).await?;
+        let namespace = match (k.is_multiple_of(2), before, after) {
+            (true, Some(id), _) | (false, _, Some(id)) => Some(id),
+            (true, None, _) => None,
+            (false, _, None) => living(catalog, &name, search).await?,
+        };
+        // Deleted meanwhile: retry with the new drop record.
+        if namespace.is_none() && recorded_id(catalog, &name, k + 1).await? != after {
+            continue;
+        }
+        let Some(namespace) = namespace else { break };
+        let record = match k.is_multiple_of(2) {
+            true => NameRecord::Dropped { namespace },
+            false if before == Some(namespace) => NameRecord::Restored { namespace },
+            false => NameRecord::Created { namespace },
+        };
+        name::put_back(&*catalog.shared.bucket, key, &record).await?;
+        tracing::warn!(namespace = %name, object_key = %key, "rewrote damaged name record");
+        return Ok(());
+    }
+    Err(Error::corrupted(format!(
+        "name record `{key}` is damaged and cannot be reconstructed: overwrite it from a backup"
+    ))
+    .with_fact(Fact::Object(key.into())))
+}
+
+/// Returns the incarnation in record `k`, or `None` if the record is missing or unreadable.
+async fn recorded_id(
+    catalog: &Catalog,
+    name: &NamespaceName,
+    k: u64,
+) -> Result<Option<NamespaceId>> {
+    if k == 0 {
+        return Ok(None);
+    }
+    let key = path::name_record(name, k);
+    let bytes = catalog.shared.bucket.get(&key).await?.into_bytes();
+    let read = bytes.and_then(|bytes| record::decode::<NameRecord>(&key, &bytes).ok());
+    Ok(read.map(|record| match record {
+        NameRecord::Created { namespace }
+        | NameRecord::Dropped { namespace }
+        | NameRecord::Restored { namespace } => namespace,
+    }))
+}
+
+/// Finds the name's incarnation with a live log, which is the one its newest odd record binds.
+async fn living(
+    catalog: &Catalog,
+    name: &NamespaceName,
+    search: bool,
+) -> Result<Option<NamespaceId>> {
+    let bucket = &*catalog.shared.bucket;
+    let (_, hint) = name::look(bucket, name).await?;
+    if let Some(hint) = hint
+        && lives_as(catalog, name, hint.namespace).await?
+    {
+        return Ok(Some(hint.namespace));
+    }
+    if !search {
+        return Ok(None);
+    }
+    let mut after: Option<String> = None;
+    loop {
+        let listed = bucket.list(path::NAMESPACES, after.as_deref(), Some(1));
+        let Some(first) = listed.await?.pop() else {
+            return Ok(None);
+        };
+        let id = path::namespace_of(&first.key);
+        if lives_as(catalog, name, id).await? {
+            return Ok(Some(id));
+        }
+        after = Some(path::end_of(id));
+    }
+}
+
+async fn lives_as(catalog: &Catalog, name: &NamespaceName, id: NamespaceId) -> Result<bool> {
+    if born_as(&catalog.shared, id).await.ok().flatten().as_ref() != Some(name) {
+        return Ok(false);
+    }
+    let namespace = catalog.open_incarnation(name, id, 0).await?;
+    Ok(namespace.view().state.life == Lifecycle::Live)
+}

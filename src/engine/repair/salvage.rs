@@ -1,0 +1,234 @@
+//! Salvage: makes a log with a corrupt or missing slot readable again, at the cost of that slot's documents.
+//!
+//! This is the only code that overwrites a slot, and only when an operator accepts the loss or deletes the namespace. The
+//! replacement is a no-op entry that keeps the slot's schema, which later documents may need. Servers that applied the
+//! original slot still have its documents in memory and must be restarted.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use crate::catalog::Catalog;
+use crate::catalog::name::{self, NameBinding};
+use crate::error::{Error, ErrorKind, Fact, Result};
+use crate::format::wal::{self as codec, Body};
+use crate::format::{Effects, path};
+use crate::lsm::{Entry, Rotation, SlotHeader, State};
+use crate::manifest::{self, LoadOptions};
+use crate::namespace::{Namespace, not_found, open_log_at};
+use crate::store::create_once;
+use crate::types::{NamespaceId, NamespaceName, NamespaceSchema, Nonce, SlotName, WalSeq};
+
+/// Maximum slots discarded per log. Beyond this, restore from a backup.
+const SLOTS_MAX: usize = 1_000;
+/// Attribute ids that a lost slot may have assigned: the per-namespace maximum.
+const ATTRIBUTES_SPARED: u32 = 1_024;
+
+/// Replaces corrupt and missing log slots, and returns their keys.
+pub(crate) async fn accept_loss(catalog: &Catalog, name: &NamespaceName) -> Result<Vec<String>> {
+    let bucket = &*catalog.shared.bucket;
+    let NameBinding::Live { id, record, .. } = name::resolve(bucket, name).await? else {
+        return Err(not_found(name));
+    };
+    let mut lost = Vec::new();
+    loop {
+        let opened = catalog.open_incarnation(name, id, record).await;
+        let (slot, error) = match opened {
+            Ok(namespace) => match hole(catalog, &namespace).await? {
+                Some(slot) => (slot, missing(id, slot)),
+                None => return Ok(lost),
+            },
+            Err(error) => match damaged_slot(id, &error) {
+                Some(slot) => (slot, error),
+                None => return Err(error),
+            },
+        };
+        let key = path::slot(id, slot);
+        if lost.contains(&key) || lost.len() == SLOTS_MAX {
+            return Err(error);
+        }
+        replace_slot(catalog, id, slot).await?;
+        tracing::warn!(namespace = %name, object_key = %key, "discarded damaged slot and its documents");
+        lost.push(key);
+        // An open handle still reflects the old log.
+        if let Some(open) = catalog.get(name) {
+            catalog.forget(&open);
+        }
+    }
+}
+
+/// Returns the missing slot at the apparent end of the log, if later slots exist.
+async fn hole(catalog: &Catalog, namespace: &Namespace) -> Result<Option<SlotName>> {
+    let state = Arc::clone(&namespace.view().state);
+    let (id, next) = (namespace.id(), state.next_slot());
+    let key = path::slot(id, next);
+    let bucket = &*catalog.shared.bucket;
+    let log = path::wal_prefix(id);
+    if bucket.list(&log, Some(&key), Some(1)).await?.is_empty() {
+        return Ok(None);
+    }
+    // Slots are created in order, so one that is missing after a later one was seen has been removed.
+    let is_hole = bucket.get_range(&key, 0..1).await?.is_missing()
+        && catalog.shared.wal(id).anchor_holds(state.anchor()).await?;
+    Ok(is_hole.then_some(next))
+}
+
+async fn replace_slot(catalog: &Catalog, id: NamespaceId, slot: SlotName) -> Result<()> {
+    let bucket = &*catalog.shared.bucket;
+    let key = path::slot(id, slot);
+    let damaged = bucket.get(&key).await?.into_bytes();
+    let found = manifest::load_newest(bucket, id, LoadOptions::ANY).await?;
+    let newest = found.states.map(|(state, _)| state);
+    let first_needed = newest.as_ref().and_then(|newest| newest.blocks.first());
+    if damaged.is_none() && first_needed.is_some_and(|block| slot.block < block.number) {
+        // A replacement slot would be mistaken for the head of a block.
+        return Err(Error::unavailable(format!(
+            "object `{key}` was truncated meanwhile: try again"
+        )));
+    }
+    let header = header_of(catalog, id, slot, damaged.as_ref(), newest.as_ref());
+    let header = header.await?;
+    let known = damaged.as_ref();
+    let known = known.and_then(|bytes| codec::decode_entry(&key, bytes));
+    let entry = match (header.seq, known) {
+        // This slot is already a replacement.
+        (_, Some(lost @ Entry::Lost { .. })) => lost,
+        (WalSeq(1), _) => Entry::Init {
+            created_at_ms: newest
+                .as_ref()
+                .map_or(header.written_at, |newest| newest.created_at)
+                .0,
+            rotation: newest
+                .map(|newest| newest.rotation)
+                .filter(|of| *of != Rotation::default()),
+        },
+        (seq, known) => Entry::Lost {
+            bytes: header.body_bytes,
+            schema: match known {
+                Some(Entry::Write(write)) => write.schema,
+                _ => schema_around(catalog, id, seq).await?,
+            },
+        },
+    };
+    let mut body = Body::encode(&entry, &Effects::default())?;
+    let bytes = body.seal(&header);
+    match damaged {
+        Some(_) => bucket.put(&key, bytes).await?,
+        // If another server wins the race, keep its slot.
+        None => drop(create_once(bucket, &key, bytes).await?),
+    }
+    Ok(())
+}
+
+/// Builds the header of a replacement slot, keeping the original's body size.
+async fn header_of(
+    catalog: &Catalog,
+    id: NamespaceId,
+    slot: SlotName,
+    damaged: Option<&Bytes>,
+    newest: Option<&State>,
+) -> Result<SlotHeader> {
+    let key = path::slot(id, slot);
+    let header = damaged.and_then(|bytes| codec::decode_header(&key, bytes).ok());
+    let header = header.filter(|header| header.slot == slot);
+    let mut blocks = newest.into_iter().flat_map(|newest| &newest.blocks);
+    let block = blocks.find(|block| block.number == slot.block);
+    let seq = match (&header, block) {
+        (Some(header), _) => header.seq,
+        (None, Some(block)) => WalSeq(block.first_seq.0 + u64::from(slot.idx)),
+        (None, None) => seq_after_neighbour(catalog, id, slot).await?,
+    };
+    // Other nodes anchor on the nonce of this block's head.
+    let nonce = match (block.filter(|_| slot.idx == 0), &header) {
+        (Some(block), _) => block.head_nonce,
+        (None, Some(header)) => header.nonce,
+        (None, None) => Nonce(catalog.shared.entropy.next_u128()),
+    };
+    let body_bytes = match (&header, damaged) {
+        (Some(header), _) => header.body_bytes,
+        (None, Some(bytes)) => bytes.len().saturating_sub(codec::HEADER_BYTES) as u64,
+        (None, None) => {
+            let rotation = newest.map_or_else(Rotation::default, |newest| newest.rotation);
+            bytes_missing(catalog, id, slot, rotation).await?
+        }
+    };
+    Ok(SlotHeader {
+        seq,
+        slot,
+        nonce,
+        written_at: catalog.shared.clock.now(),
+        body_bytes,
+        // The link that the next slot expects is unknown.
+        link: None,
+    })
+}
+
+async fn seq_after_neighbour(catalog: &Catalog, id: NamespaceId, slot: SlotName) -> Result<WalSeq> {
+    let bucket = &*catalog.shared.bucket;
+    let key = path::slot(id, slot);
+    let listed = bucket.list(&path::wal_prefix(id), None, None).await?;
+    let before = listed.iter().rfind(|object| object.key < key);
+    let Some(before) = before else {
+        return Ok(WalSeq(1));
+    };
+    let header = 0..codec::HEADER_BYTES as u64;
+    let bytes = bucket.get_range(&before.key, header).await?;
+    let bytes = bytes.into_bytes().unwrap_or_default();
+    Ok(codec::decode_header(&before.key, &bytes)?.seq.next())
+}
+
+/// Infers a missing slot's body size: enough to fill its block if the block rotated by size, otherwise 0.
+async fn bytes_missing(
+    catalog: &Catalog,
+    id: NamespaceId,
+    slot: SlotName,
+    rotation: Rotation,
+) -> Result<u64> {
+    let log = path::wal_prefix(id);
+    let (mut slots, mut bytes, mut goes_on) = (1, 0, false);
+    for object in catalog.shared.bucket.list(&log, None, None).await? {
+        let other = path::parse_slot(id, &object.key)?;
+        goes_on |= other.block > slot.block;
+        if other.block == slot.block {
+            slots += 1;
+            bytes += object.size_bytes.saturating_sub(codec::HEADER_BYTES as u64);
+        }
+    }
+    let by_size = goes_on && slots < rotation.slots_max;
+    Ok(match by_size {
+        true => rotation.bytes_max.saturating_sub(bytes),
+        false => 0,
+    })
+}
+
+/// Returns the schema before a slot, reserving the attribute ids the slot may have assigned: later documents may use
+/// them, so they must not be reused. `None` if a manifest has the schema after the slot.
+async fn schema_around(
+    catalog: &Catalog,
+    id: NamespaceId,
+    seq: WalSeq,
+) -> Result<Option<Arc<NamespaceSchema>>> {
+    let wal = catalog.shared.wal(id);
+    let before = WalSeq(seq.0.saturating_sub(1));
+    let past = open_log_at(&catalog.shared, &wal, before).await?;
+    Ok(past.map(|past| {
+        let mut schema = NamespaceSchema::clone(&past.log.state.schema);
+        schema.next_attr_id = schema.next_attr_id.saturating_add(ATTRIBUTES_SPARED);
+        Arc::new(schema)
+    }))
+}
+
+fn missing(id: NamespaceId, slot: SlotName) -> Error {
+    let key = path::slot(id, slot);
+    Error::corrupted(format!("object `{key}` is missing, but later slots exist"))
+        .with_fact(Fact::Object(key))
+}
+
+/// The slot that `error` reports as corrupt or missing.
+pub(super) fn damaged_slot(id: NamespaceId, error: &Error) -> Option<SlotName> {
+    let named = [error.object(), error.slot()].into_iter();
+    let mut slots = named.filter_map(|key| path::parse_slot(id, key?).ok());
+    (error.kind() == ErrorKind::Corrupted)
+        .then(|| slots.next())
+        .flatten()
+}

@@ -1,0 +1,160 @@
+//! The commit of a run: claim, upload, and a `Flush` entry in the very next slot.
+//!
+//! Everything the segment depends on is read from the claim's state: the schema, an empty tail, the rows it replaces. The entry
+//! may only go into the slot after the claim, so put-if-absent proves that this state was still the newest.
+
+mod run;
+
+use std::sync::Arc;
+
+use crate::error::{Error, Result};
+use crate::format::segment::SegmentDraft;
+use crate::lsm::entry::ClaimKind;
+use crate::lsm::state::Lifecycle;
+use crate::lsm::{ApplyOutcome, DeletionUpdate, Entry, State};
+use crate::maintain::{self, ClaimOutcome};
+use crate::namespace::{AppendAttempt, Log, Namespace, SegmentDeletes, View, of_segment};
+use crate::runtime::FailPoint;
+use crate::telemetry::Span;
+use crate::types::document::WriteOutcome;
+
+pub(crate) use self::run::{Batch, Run};
+
+/// Sorts and indexes a run. This needs no claim, so it overlaps with the previous run's upload.
+pub(crate) async fn draft_segment(namespace: &Namespace, run: &Arc<Run>) -> Result<SegmentDraft> {
+    let clusters = maintain::clusters_to_share(namespace, &namespace.view(), run.n_rows()).await;
+    let run = Arc::clone(run);
+    let draft = move || SegmentDraft::new(&run.rows()?, &run.schema, &clusters);
+    namespace.shared.compute.run_background(draft).await?
+}
+
+/// Commits a run as one segment. Errors: `Unavailable` if another entry came first; otherwise as for a flush.
+pub(crate) async fn commit_run(
+    namespace: &Arc<Namespace>,
+    run: &Run,
+    draft: SegmentDraft,
+) -> Result<WriteOutcome> {
+    let shared = &namespace.shared;
+    namespace.touch();
+    // Rows in the tail are older than the run, and would hide its rows.
+    let (_, _turn) = maintain::flush_and_hold(namespace).await?;
+    let accepts = |state: &State| state.schema == run.schema && is_writable(state);
+    let is_unfit = |log: &Log| log.tail.is_touched() || !accepts(&log.state);
+    let ClaimOutcome::Ours(claim, view) =
+        maintain::acquire_claim(namespace, ClaimKind::Flush, is_unfit).await?
+    else {
+        return Err(overtaken(namespace));
+    };
+    // Checked again: to abort a dead claim, `acquire_claim` may have caught up with other writers.
+    let is_fit = !view.tail.is_touched() && accepts(&view.state);
+    let committed = match is_fit && view.seq == claim {
+        true => upload_and_commit(namespace, run, draft, &view).await,
+        false => Err(overtaken(namespace)),
+    };
+    let state = match committed {
+        Ok(state) => state,
+        Err(error) => {
+            maintain::abort_claim(namespace, ClaimKind::Flush, claim).await;
+            return Err(error);
+        }
+    };
+    shared.metrics.flush.rows_total.inc_by(run.n_rows());
+    let receipt = |state: &State, id| {
+        Ok(run
+            .receipt(id)
+            .filter(|_| is_writable(state))
+            .map(Entry::Write))
+    };
+    if let Err(error) = maintain::commit_decided(namespace, receipt).await {
+        tracing::warn!(namespace = %namespace.name, error = %error.chain(), "keys of a bulk load were not recorded");
+    }
+    maintain::put_manifest(namespace, &state).await;
+    maintain::clean_log(namespace).await;
+    maintain::consider_collection(namespace);
+    namespace.segment_spans.push(claim.0, &Span::current());
+    let outcome = run.outcome(state.seq);
+    shared.metrics.write.count_rows(&outcome);
+    Ok(outcome)
+}
+
+/// Uploads a run under the claim that produced `view` and commits it. Returns the resulting state.
+async fn upload_and_commit(
+    namespace: &Arc<Namespace>,
+    run: &Run,
+    draft: SegmentDraft,
+    view: &View,
+) -> Result<Arc<State>> {
+    let claim = view.seq;
+    let schema = namespace.shared.options.stored(&view.schema);
+    let seal = move || draft.seal(&schema, claim.next());
+    let sealed = namespace.shared.compute.run_background(seal).await??;
+    let entry = Entry::Flush {
+        claim,
+        base: view.state.flushed_seq,
+        up_to: claim,
+        segments: vec![maintain::upload_segment(namespace, claim, 0, sealed, FailPoint::F2).await?],
+        deletions: replaced_by(namespace, run, view).await?,
+    };
+    let mut guard = namespace.lock_log().await;
+    let log = guard.live().await?;
+    if log.state.seq != claim {
+        return Err(overtaken(namespace));
+    }
+    let AppendAttempt::Committed(_, ApplyOutcome::Effective) =
+        maintain::append_plain(namespace, &mut guard, entry).await?
+    else {
+        return Err(overtaken(namespace));
+    };
+    let log = guard.get().await?;
+    Ok(Arc::clone(&log.state))
+}
+
+/// Marks rows of older segments as deleted if the run contains their ids.
+async fn replaced_by(namespace: &Namespace, run: &Run, view: &View) -> Result<Vec<DeletionUpdate>> {
+    let ranges = run
+        .batches
+        .iter()
+        .map(|batch| batch.ids.iter().min().zip(batch.ids.iter().max()));
+    let ranges: Vec<_> = ranges.collect();
+    let mut updates = Vec::new();
+    for (segment, reader) in view.state.segments.iter().zip(view.segments.iter()) {
+        let mut replaced = Vec::new();
+        for (batch, range) in run.batches.iter().zip(&ranges) {
+            if range.is_some_and(|(min, max)| reader.overlaps(min, max)) {
+                let found = reader
+                    .find(&batch.ids)
+                    .await
+                    .map_err(|error| of_segment(error, segment))?;
+                replaced.extend(found.into_iter().flatten());
+            }
+        }
+        if replaced.is_empty() {
+            continue;
+        }
+        let mut rows = namespace.read_deletions(segment).await?;
+        rows.extend(replaced);
+        if rows.len() > segment.deletions.rows {
+            let changed = SegmentDeletes {
+                segment: segment.id,
+                base: segment.deletions.generation,
+                rows,
+            };
+            updates.push(
+                maintain::place_deletions(namespace, view.seq, updates.len() as u32, changed)
+                    .await?,
+            );
+        }
+    }
+    Ok(updates)
+}
+
+fn overtaken(namespace: &Namespace) -> Error {
+    Error::unavailable(format!(
+        "namespace `{}` changed while a segment of the load was written",
+        namespace.name
+    ))
+}
+
+fn is_writable(state: &State) -> bool {
+    state.life == Lifecycle::Live && !state.settings().read_only
+}

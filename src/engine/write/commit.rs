@@ -1,0 +1,115 @@
+//! Committing: evaluate, append, and on a lost slot catch up and evaluate again.
+
+use std::sync::Arc;
+
+use super::gather::gather;
+use super::group::{self, Disposition, Group};
+use crate::error::{Error, ErrorKind, Result};
+use crate::lsm::entry::Id16;
+use crate::maintain;
+use crate::namespace::{
+    AppendAttempt, Log, LogGuard, MissingObject, Namespace, WriteRequest, classify_missing,
+    ensure_effective, is_missing,
+};
+use crate::telemetry::Span;
+use crate::telemetry::metrics::AppendOutcome;
+use crate::types::document::WriteOutcome;
+use crate::types::{WalSeq, limits};
+
+/// Groups of at least this size are evaluated and encoded on the compute pool.
+const POOL_FROM_BYTES: usize = 64 << 10;
+
+/// Commits a group and returns the outcome of each request.
+pub(super) async fn commit_group(
+    namespace: &Arc<Namespace>,
+    guard: &mut LogGuard<'_>,
+    requests: &Arc<[WriteRequest]>,
+) -> Result<Vec<Result<WriteOutcome>>> {
+    let mut caught_up = false;
+    for _ in 0..limits::LOST_SLOTS_MAX {
+        let log = guard.live().await?;
+        let batch = Id16(namespace.shared.entropy.next_u128());
+        let gathered = match gather(namespace, log, requests).await {
+            Ok(gathered) => gathered,
+            Err(error) => {
+                if !is_missing(&error) {
+                    return Err(error);
+                }
+                let newest = guard.catch_up().await?.view;
+                match classify_missing(error, &newest) {
+                    MissingObject::Lost(damage) => return Err(damage),
+                    MissingObject::Replaced(_) => continue,
+                }
+            }
+        };
+        let asked: usize = requests.iter().map(|request| request.batch.bytes).sum();
+        let is_small = asked.saturating_add(gathered.bytes) < POOL_FROM_BYTES;
+        let requests = Arc::clone(requests);
+        let work =
+            move |log: &Log| group::evaluate(&log.state, &log.tail, gathered, &requests, batch);
+        let group = match is_small {
+            true => work(log),
+            false => guard.compute(work).await?,
+        };
+        let Group {
+            dispositions,
+            commit,
+        } = group?;
+        // A rejection may be based on a state that another node has superseded.
+        let doubtful = |disposition: &Disposition| matches!(disposition, Disposition::Refused(_));
+        if !caught_up && dispositions.iter().any(doubtful) {
+            guard.catch_up().await?;
+            caught_up = true;
+            continue;
+        }
+        let Some(commit) = commit else {
+            return Ok(group::outcomes(dispositions, WalSeq(0)));
+        };
+        let (tried, due) = guard
+            .append(Some(batch), commit.entry, commit.effects, commit.body)
+            .await?;
+        maintain::after_commit(namespace, due);
+        if let AppendAttempt::Committed(seq, applied) = tried {
+            ensure_effective(seq, applied)?;
+            namespace
+                .commit_spans
+                .push(seq.0, Span::current().number("elacsym.seq", seq.0));
+            return Ok(group::outcomes(dispositions, seq));
+        }
+    }
+    Err(Error::unavailable(format!(
+        "lost the commit race on namespace `{}` to other servers {} times",
+        namespace.name,
+        limits::LOST_SLOTS_MAX
+    ))
+    .with_retry_after_ms(1_000))
+}
+
+/// Records the metrics of a group's commit, and gives each of its requests an outcome.
+pub(super) fn settle(
+    namespace: &Namespace,
+    committed: Result<Vec<Result<WriteOutcome>>>,
+    requests: &[WriteRequest],
+    began_ms: u64,
+    span: &Span,
+) -> Vec<Result<WriteOutcome>> {
+    let shared = &namespace.shared;
+    let metrics = &shared.metrics.wal;
+    let outcome = match &committed {
+        Ok(_) => AppendOutcome::Committed,
+        Err(error) if error.kind() == ErrorKind::OutcomeUnknown => {
+            metrics.unknown_outcomes_total.inc();
+            AppendOutcome::Unknown
+        }
+        Err(_) => AppendOutcome::Failed,
+    };
+    let elapsed_ms = shared.clock.monotonic_ms().saturating_sub(began_ms);
+    metrics.observe_append(outcome, elapsed_ms as f64 / 1_000.0, requests.len());
+    match committed {
+        Ok(outcomes) => outcomes,
+        Err(error) => {
+            span.fail(error.code().name());
+            requests.iter().map(|_| Err(error.duplicate())).collect()
+        }
+    }
+}

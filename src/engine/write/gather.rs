@@ -1,0 +1,378 @@
+//! Reads a group's inputs from segments before evaluation: documents for patches and conditions, and filter matches.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+
+use arrow_array::RecordBatch;
+
+use super::bind::{self, BoundWrite};
+use crate::error::{Code, Error, ErrorKind, Result};
+use crate::filter::Columns;
+use crate::lsm::{Segment, TailLookup, indexing};
+use crate::maintain;
+use crate::namespace::{Log, Namespace, View, WriteLimits, WriteRequest};
+use crate::read;
+use crate::rows::{self, raw};
+use crate::types::document::{RawValue, WriteBatch};
+use crate::types::{AttrId, DocId, IdKind};
+
+/// Limits on the documents read at a time, in ids and in estimated bytes. They bound memory.
+const IDS_AT_ONCE: usize = 1_024;
+const BYTES_AT_ONCE: u64 = 8 << 20;
+
+/// Documents by id, each a batch of one row.
+type Documents = HashMap<DocId, RecordBatch>;
+
+/// The segment data that a group needs, as of the state it is evaluated against.
+#[derive(Debug, Default)]
+pub(super) struct GroupInputs {
+    /// Documents whose ids are not in the tail.
+    pub(super) documents: Documents,
+    /// Ids whose documents exceeded the memory budget.
+    pub(super) beyond: BTreeSet<DocId>,
+    /// The filter matches of the first request, the only one that can have filters.
+    pub(super) matched: Option<FilterMatches>,
+    /// The first request, if it has already been bound to the state's schema.
+    pub(super) bound: Option<BoundWrite>,
+    /// Logical bytes of the documents.
+    pub(super) bytes: usize,
+    /// The memory budget for documents, bytes.
+    pub(super) most_bytes: u64,
+}
+
+/// The ids that a request's filters match, ascending.
+#[derive(Debug, Default)]
+pub(super) struct FilterMatches {
+    pub(super) deletes: Vec<DocId>,
+    pub(super) patches: Vec<DocId>,
+    /// Whether more documents match than one write may change.
+    pub(super) remaining: bool,
+    /// The reason the request is rejected, if any.
+    pub(super) refused: Option<Error>,
+}
+
+/// The outcome of looking up an id.
+#[derive(Debug)]
+pub(super) enum DocumentLookup {
+    /// The document, as a one-row batch.
+    Document(RecordBatch),
+    /// No such document.
+    Missing,
+    /// The document may exist, but the memory budget was exhausted.
+    Beyond,
+}
+
+impl GroupInputs {
+    /// Looks up an id that is not in the tail among the documents read from segments.
+    pub(super) fn stored(&self, id: &DocId) -> DocumentLookup {
+        match self.documents.get(id) {
+            Some(document) => DocumentLookup::Document(document.clone()),
+            None if self.beyond.contains(id) => DocumentLookup::Beyond,
+            None => DocumentLookup::Missing,
+        }
+    }
+}
+
+/// Reads the segment data that a group needs, skipping ids that have a newer version in the tail.
+///
+/// Errors: from the readers. Invalid requests are reported later, during evaluation. Cancel safe.
+pub(super) async fn gather(
+    namespace: &Arc<Namespace>,
+    log: &Log,
+    requests: &[WriteRequest],
+) -> Result<GroupInputs> {
+    let mut gathered = GroupInputs {
+        most_bytes: namespace.shared.options.write_limits.stored_bytes,
+        ..GroupInputs::default()
+    };
+    let view = namespace.view();
+    if log.state.settings().read_only {
+        // Every request will be rejected or is an idempotent replay.
+        return Ok(gathered);
+    }
+    // Only the first request of a group has filters.
+    if let Some(first) = requests.first().filter(|first| first.batch.is_by_filter()) {
+        add_matched(namespace, &mut gathered, log, &view, &first.batch).await?;
+    }
+    if log.state.segments.is_empty() {
+        return Ok(gathered);
+    }
+    let mut whole = wanted(log, requests, patched_ids)?;
+    // Documents matched by filters have already been read.
+    whole.retain(|id| !gathered.documents.contains_key(id));
+    let mut asked = wanted(log, requests, condition_ids)?;
+    asked.retain(|id| !whole.contains(id) && !gathered.documents.contains_key(id));
+    let all: Vec<AttrId> = view.schema.attributes.values().map(|one| one.id).collect();
+    let asked_for = filterable(&view, requests);
+    for (ids, attrs) in [(whole, &all), (asked, &asked_for)] {
+        let ids: Vec<DocId> = ids.into_iter().collect();
+        add_documents(namespace, &mut gathered, &view, &ids, attrs).await?;
+    }
+    Ok(gathered)
+}
+
+/// Evaluates the first request's filters against the state before the group, and reads the segment documents they patch.
+async fn add_matched(
+    namespace: &Arc<Namespace>,
+    gathered: &mut GroupInputs,
+    log: &Log,
+    view: &View,
+    batch: &WriteBatch,
+) -> Result<()> {
+    // A request that fails to bind is rejected during evaluation.
+    let Ok(bound) = bind::bind(&log.state.schema, batch) else {
+        return Ok(());
+    };
+    if let Err(refused) = permit(view, &bound) {
+        gathered.matched = Some(FilterMatches {
+            refused: Some(refused),
+            ..FilterMatches::default()
+        });
+        gathered.bound = Some(bound);
+        return Ok(());
+    }
+    let (matched, documents) = match_filters(namespace, log, view, batch, &bound).await?;
+    gathered.matched = Some(matched);
+    #[expect(clippy::disallowed_methods, reason = "a sum is the same in any order")]
+    let bytes: u64 = documents.values().map(|one| rows::row_bytes(one, 0)).sum();
+    gathered.bytes += bytes as usize;
+    gathered.documents = documents;
+    gathered.bound = Some(bound);
+    Ok(())
+}
+
+async fn match_filters(
+    namespace: &Arc<Namespace>,
+    log: &Log,
+    view: &View,
+    batch: &WriteBatch,
+    bound: &BoundWrite,
+) -> Result<(FilterMatches, Documents)> {
+    let mut matched = FilterMatches::default();
+    let mut documents = Documents::default();
+    let limits = namespace.shared.options.write_limits;
+    let mut room = limits.stored_bytes;
+    if let (Some(filter), Some(delete)) = (&bound.delete_filter, &batch.delete_by_filter) {
+        let most = limits.delete_by_filter_rows;
+        let (mut ids, more) =
+            read::matching_ids(namespace, view, filter, most, maintain::on_read).await?;
+        let fit = ids.iter().take_while(|id| take(&mut room, id_bytes(id)));
+        let n_fit = fit.count();
+        let over = ExceededLimit::of(more, n_fit < ids.len());
+        ids.truncate(n_fit);
+        if let Some(over) = over
+            && !delete.allow_partial
+        {
+            matched.refused = Some(over.refusal("delete_by_filter", most, limits));
+            return Ok((matched, Documents::default()));
+        }
+        (matched.deletes, matched.remaining) = (ids, over.is_some());
+    }
+    if let (Some((filter, patch)), Some(asked)) = (&bound.patch_filter, &batch.patch_by_filter) {
+        let most = limits.patch_by_filter_rows;
+        // Over-fetch: the ids just deleted no longer count and may be the smallest.
+        let wanted = most.saturating_add(matched.deletes.len());
+        let (mut ids, mut more) =
+            read::matching_ids(namespace, view, filter, wanted, maintain::on_read).await?;
+        ids.retain(|id| matched.deletes.binary_search(id).is_err());
+        more |= ids.len() > most;
+        ids.truncate(most);
+        let fitting = fitting(namespace, log, view, &ids, &patch.rows, room).await?;
+        let n_fit = fitting.0;
+        documents = fitting.1;
+        let over = ExceededLimit::of(more, n_fit < ids.len());
+        ids.truncate(n_fit);
+        if let Some(over) = over
+            && !asked.allow_partial
+        {
+            matched.refused = Some(over.refusal("patch_by_filter", most, limits));
+            return Ok((matched, Documents::default()));
+        }
+        matched.patches = ids;
+        matched.remaining |= over.is_some();
+    }
+    Ok((matched, documents))
+}
+
+/// Returns how many of these documents fit in `room` bytes once patched, and those of them that are stored in segments.
+async fn fitting(
+    namespace: &Arc<Namespace>,
+    log: &Log,
+    view: &View,
+    ids: &[DocId],
+    patch: &RecordBatch,
+    mut room: u64,
+) -> Result<(usize, Documents)> {
+    let patch_bytes = rows::logical_bytes(patch);
+    let attrs: Vec<AttrId> = view.schema.attributes.values().map(|one| one.id).collect();
+    let mut n_fit = 0;
+    let mut fitting = Documents::default();
+    for ids in ids.chunks(ids_at_once(view)) {
+        let mut unknown = Vec::new();
+        let mut bytes: HashMap<&DocId, u64> = HashMap::new();
+        for id in ids {
+            match log.tail.get(id)? {
+                TailLookup::Document(document) => {
+                    bytes.insert(id, rows::row_bytes(&document, 0));
+                }
+                TailLookup::Unknown => unknown.push(id.clone()),
+                TailLookup::Deleted => {}
+            }
+        }
+        let mut stored = read::stored_documents(namespace, view, &unknown, &attrs).await?;
+        for id in ids {
+            let document = stored.remove_entry(id);
+            let found = document.as_ref().map(|(_, one)| rows::row_bytes(one, 0));
+            let bytes = bytes.get(id).copied().or(found).unwrap_or(0);
+            if !take(&mut room, bytes.saturating_add(patch_bytes)) {
+                return Ok((n_fit, fitting));
+            }
+            fitting.extend(document);
+            n_fit += 1;
+        }
+    }
+    Ok((n_fit, fitting))
+}
+
+/// Reads documents until the memory budget is exhausted.
+async fn add_documents(
+    namespace: &Arc<Namespace>,
+    gathered: &mut GroupInputs,
+    view: &View,
+    ids: &[DocId],
+    attrs: &[AttrId],
+) -> Result<()> {
+    for ids in ids.chunks(ids_at_once(view)) {
+        if gathered.bytes as u64 > gathered.most_bytes {
+            gathered.beyond.extend(ids.iter().cloned());
+            continue;
+        }
+        let found = read::stored_documents(namespace, view, ids, attrs).await?;
+        for id in ids {
+            if let Some(document) = found.get(id) {
+                gathered.bytes += rows::row_bytes(document, 0) as usize;
+            }
+        }
+        gathered.documents.extend(found);
+    }
+    Ok(())
+}
+
+/// Checks that a request's filters may scan the segments that lack an index they need under the request's schema. Errors:
+/// `Unavailable` with code `index_building`.
+fn permit(view: &View, bound: &BoundWrite) -> Result<()> {
+    let mut columns = Columns::default();
+    let patched = bound.patch_filter.iter().map(|(filter, _)| filter);
+    for filter in bound.delete_filter.iter().chain(patched) {
+        filter.columns(&mut columns);
+    }
+    indexing::permit(&view.state, &bound.schema, &columns.attrs, &columns.texts)
+}
+
+/// The number of documents to read at a time: fewer if they are large.
+fn ids_at_once(view: &View) -> usize {
+    let average = |segment: &Arc<Segment>| segment.logical_bytes / segment.rows.max(1);
+    let largest = view.state.segments.iter().map(average).max().unwrap_or(0);
+    let fit = BYTES_AT_ONCE / largest.max(1);
+    usize::try_from(fit).map_or(IDS_AT_ONCE, |fit| fit.clamp(1, IDS_AT_ONCE))
+}
+
+/// The ids selected by `ids_of` that are not in the tail.
+fn wanted<'a>(
+    log: &Log,
+    requests: &'a [WriteRequest],
+    ids_of: impl Fn(&'a WriteBatch) -> Vec<&'a RawValue>,
+) -> Result<BTreeSet<DocId>> {
+    // Segments imply documents, so the id kind is fixed.
+    let kind: Option<IdKind> = log.state.schema.id_kind;
+    let mut wanted = BTreeSet::new();
+    for id in requests.iter().flat_map(|request| ids_of(&request.batch)) {
+        // An invalid id is rejected during evaluation.
+        if let Ok(id) = raw::doc_id(kind, id)
+            && matches!(log.tail.get(&id)?, TailLookup::Unknown)
+        {
+            wanted.insert(id);
+        }
+    }
+    Ok(wanted)
+}
+
+/// Subtracts `bytes` from `room`; `false` if they do not fit.
+fn take(room: &mut u64, bytes: u64) -> bool {
+    let rest = room.checked_sub(bytes);
+    *room = rest.unwrap_or(0);
+    rest.is_some()
+}
+
+fn id_bytes(id: &DocId) -> u64 {
+    match id {
+        DocId::Uint(_) => 8,
+        DocId::Uuid(_) => 16,
+        DocId::String(text) => text.len() as u64,
+    }
+}
+
+/// The limit that a write by filter exceeds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum ExceededLimit {
+    Rows,
+    Bytes,
+}
+
+impl ExceededLimit {
+    fn of(rows: bool, bytes: bool) -> Option<Self> {
+        match (rows, bytes) {
+            (_, true) => Some(Self::Bytes),
+            (true, false) => Some(Self::Rows),
+            (false, false) => None,
+        }
+    }
+
+    /// The error for a write that may not be partial. `most` is its row limit.
+    fn refusal(self, name: &str, most: usize, limits: WriteLimits) -> Error {
+        let limit = match self {
+            Self::Rows => format!("{most} rows"),
+            Self::Bytes => format!("{} bytes of changes", limits.stored_bytes),
+        };
+        Error::new(
+            ErrorKind::InvalidRequest,
+            Code::ByFilterTooMuch,
+            format!(
+                "`{name}` matches too much: expected at most {limit}; set `{name}_allow_partial` to apply it up to the limit"
+            ),
+        )
+    }
+}
+
+fn patched_ids(batch: &WriteBatch) -> Vec<&RawValue> {
+    batch.patches.iter().map(|patch| &patch.id).collect()
+}
+
+/// The ids whose documents conditions read. Patches are excluded, as they read whole documents.
+fn condition_ids(batch: &WriteBatch) -> Vec<&RawValue> {
+    let upserts = batch.upserts.iter().map(|document| &document.id);
+    let upserts = upserts.filter(|_| batch.upsert_condition.is_some());
+    let deletes = batch.deletes.iter();
+    let deletes = deletes.filter(|_| batch.delete_condition.is_some());
+    upserts.chain(deletes).collect()
+}
+
+/// Attributes that conditions may read: those enabled for filters, patterns or full-text search, or that a request in the group
+/// may enable.
+fn filterable(view: &View, requests: &[WriteRequest]) -> Vec<AttrId> {
+    let specs = requests
+        .iter()
+        .filter_map(|request| request.batch.schema.as_ref());
+    let declared: BTreeSet<&str> = specs
+        .flat_map(|spec| spec.attributes.keys().map(String::as_str))
+        .collect();
+    let attributes = view.schema.attributes.iter();
+    attributes
+        .filter(|(name, attribute)| {
+            let declared = declared.contains(name.as_str()) && !attribute.kind.is_vector();
+            let by_pattern = attribute.regex || attribute.glob || attribute.fuzzy;
+            attribute.filterable || by_pattern || attribute.full_text.is_some() || declared
+        })
+        .map(|(_, attribute)| attribute.id)
+        .collect()
+}

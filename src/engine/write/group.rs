@@ -1,0 +1,341 @@
+//! Evaluates a group of requests against one state and builds their single log entry. Pure.
+
+use std::sync::Arc;
+
+use arrow_array::RecordBatch;
+
+use super::authors::Authors;
+use super::bind::{self, BoundWrite};
+use super::gather::{DocumentLookup, GroupInputs};
+use super::stage::{Changes, NewestVersion, Stage};
+use crate::error::{Code, Error, ErrorKind, Result};
+use crate::format::Effects;
+use crate::format::wal::Body;
+use crate::lsm::entry::{Id16, KeyedRequest, WriteEntry};
+use crate::lsm::{Entry, State, Tail, TailLookup};
+use crate::namespace::WriteRequest;
+use crate::rows;
+use crate::types::document::WriteOutcome;
+use crate::types::{DocId, NamespaceSchema, RowMap, WalSeq};
+
+/// The disposition of one request.
+#[derive(Debug)]
+pub(super) enum Disposition {
+    /// Included in the entry; `seq` is filled in after the commit.
+    Applies(WriteOutcome),
+    /// A replay of a committed request, with the original outcome.
+    Repeats(WriteOutcome),
+    /// A replay of an earlier request in this group.
+    RepeatsInGroup(usize),
+    /// Rejected, without affecting the rest of the group.
+    Refused(Error),
+}
+
+/// An evaluated group.
+#[derive(Debug)]
+pub(super) struct Group {
+    pub(super) dispositions: Vec<Disposition>,
+    /// The entry, its rows and its bytes; `None` if no request applies.
+    pub(super) commit: Option<Commit>,
+}
+
+/// An entry ready to be appended.
+#[derive(Debug)]
+pub(super) struct Commit {
+    pub(super) entry: Entry,
+    pub(super) effects: Effects,
+    pub(super) body: Body,
+}
+
+/// Evaluates a group: request k against `state`, `tail` and `gathered` plus the effects of requests before it.
+///
+/// Errors: `Internal` if the rows cannot be concatenated or encoded. Per-request errors are returned in `dispositions`.
+pub(super) fn evaluate(
+    state: &State,
+    tail: &Tail,
+    mut gathered: GroupInputs,
+    requests: &[WriteRequest],
+    batch: Id16,
+) -> Result<Group> {
+    let bound = gathered.bound.take();
+    let mut draft = Draft::new(state, tail, &gathered, bound);
+    let dispositions = requests
+        .iter()
+        .map(|request| draft.add(request))
+        .collect::<Vec<_>>();
+    let any = dispositions
+        .iter()
+        .any(|disposition| matches!(disposition, Disposition::Applies(_)));
+    let commit = any.then(|| draft.seal(batch)).transpose()?;
+    Ok(Group {
+        dispositions,
+        commit,
+    })
+}
+
+/// The accumulated changes of the requests evaluated so far.
+pub(super) struct Draft<'a> {
+    state: &'a State,
+    tail: &'a Tail,
+    gathered: &'a GroupInputs,
+    /// The first request, if already bound.
+    bound: Option<BoundWrite>,
+    schema: Arc<NamespaceSchema>,
+    batches: Vec<RecordBatch>,
+    newest: RowMap<DocId, NewestVersion>,
+    keyed: Vec<(usize, KeyedRequest)>,
+    n_requests: usize,
+    authors: Authors,
+}
+
+impl<'a> Draft<'a> {
+    fn new(
+        state: &'a State,
+        tail: &'a Tail,
+        gathered: &'a GroupInputs,
+        bound: Option<BoundWrite>,
+    ) -> Self {
+        Self {
+            state,
+            tail,
+            gathered,
+            bound,
+            schema: Arc::clone(&state.schema),
+            batches: Vec::new(),
+            newest: RowMap::default(),
+            keyed: Vec::new(),
+            n_requests: 0,
+            authors: Authors::default(),
+        }
+    }
+
+    fn add(&mut self, request: &WriteRequest) -> Disposition {
+        let position = self.n_requests;
+        self.n_requests += 1;
+        self.authors.add(request.batch.author.as_ref());
+        match self.repeated(request) {
+            Ok(Some(disposition)) => return disposition,
+            Ok(None) => {}
+            Err(error) => return Disposition::Refused(error),
+        }
+        if self.state.settings().read_only {
+            return Disposition::Refused(read_only());
+        }
+        let bound = match self.bound.take_if(|_| position == 0) {
+            Some(bound) => Ok(bound),
+            None => bind::bind(&self.schema, &request.batch),
+        };
+        let outcome = bound.and_then(|bound| self.take(position, request, bound));
+        match outcome {
+            Ok(outcome) => {
+                self.remember(position, request, &outcome);
+                Disposition::Applies(outcome)
+            }
+            Err(error) => Disposition::Refused(error),
+        }
+    }
+
+    /// The first outcome of a request with the same `Idempotency-Key`, in the log or in this group.
+    fn repeated(&self, request: &WriteRequest) -> Result<Option<Disposition>> {
+        let Some(key) = request.key else {
+            return Ok(None);
+        };
+        let (wanted, body) = (Id16(key.key), Id16(key.body));
+        let in_group = self.keyed.iter().find(|(_, keyed)| keyed.key == wanted);
+        if let Some((position, keyed)) = in_group {
+            check_body(keyed, body)?;
+            return Ok(Some(Disposition::RepeatsInGroup(*position)));
+        }
+        let in_log = self.state.keyed.iter().rev();
+        let Some((seq, keyed)) = in_log.into_iter().find(|(_, keyed)| keyed.key == wanted) else {
+            return Ok(None);
+        };
+        check_body(keyed, body)?;
+        Ok(Some(Disposition::Repeats(WriteOutcome {
+            seq: *seq,
+            rows_upserted: keyed.rows_upserted,
+            rows_patched: keyed.rows_patched,
+            rows_deleted: keyed.rows_deleted,
+            rows_remaining: keyed.rows_remaining,
+            bytes_written: keyed.bytes_written,
+            ..WriteOutcome::default()
+        })))
+    }
+
+    fn remember(&mut self, position: usize, request: &WriteRequest, outcome: &WriteOutcome) {
+        if let Some(key) = request.key {
+            let keyed = KeyedRequest {
+                key: Id16(key.key),
+                body: Id16(key.body),
+                rows_upserted: outcome.rows_upserted,
+                rows_patched: outcome.rows_patched,
+                rows_deleted: outcome.rows_deleted,
+                rows_remaining: outcome.rows_remaining,
+                bytes_written: outcome.bytes_written,
+            };
+            self.keyed.push((position, keyed));
+        }
+    }
+
+    /// Applies a bound request atomically.
+    fn take(
+        &mut self,
+        position: usize,
+        request: &WriteRequest,
+        bound: BoundWrite,
+    ) -> Result<WriteOutcome> {
+        let matched = self.gathered.matched.as_ref().filter(|_| position == 0);
+        let changes = Stage::new(self, &bound, &request.batch).run(position, matched)?;
+        let Changes {
+            newest,
+            batches,
+            outcome,
+        } = changes;
+        self.newest.extend(newest);
+        self.batches.extend(batches);
+        self.authors.note_batches(self.batches.len());
+        if bound.schema_changed {
+            self.schema = Arc::new(bound.schema);
+        }
+        Ok(outcome)
+    }
+
+    /// The current document of an id: from this group if it changed the id, otherwise from the state.
+    pub(super) fn current(&self, id: &DocId) -> Result<DocumentLookup> {
+        match self.newest.get(id) {
+            Some(NewestVersion::Row { batch, row }) => {
+                rows::take_rows(&self.batches[*batch], &[*row]).map(DocumentLookup::Document)
+            }
+            Some(NewestVersion::Deleted { .. }) => Ok(DocumentLookup::Missing),
+            None => Ok(match self.tail.get(id)? {
+                TailLookup::Document(document) => DocumentLookup::Document(document),
+                TailLookup::Deleted => DocumentLookup::Missing,
+                TailLookup::Unknown => self.gathered.stored(id),
+            }),
+        }
+    }
+
+    /// The schema after the requests so far.
+    pub(super) fn schema(&self) -> &NamespaceSchema {
+        &self.schema
+    }
+
+    /// The memory budget for stored documents, bytes.
+    pub(super) fn most_bytes(&self) -> u64 {
+        self.gathered.most_bytes
+    }
+
+    /// The number of row batches produced so far.
+    pub(super) fn n_batches(&self) -> usize {
+        self.batches.len()
+    }
+
+    fn seal(mut self, batch: Id16) -> Result<Commit> {
+        let effects = self.effects()?;
+        let grown = self.schema != self.state.schema;
+        let entry = Entry::Write(WriteEntry {
+            batch,
+            keyed: self.keyed.into_iter().map(|(_, keyed)| keyed).collect(),
+            schema: grown.then_some(self.schema),
+            authors: self.authors.of_entry(),
+        });
+        let body = Body::encode(&entry, &effects)?;
+        Ok(Commit {
+            entry,
+            effects,
+            body,
+        })
+    }
+
+    /// The net effect: the newest version of each id, with rows in arrival order and deletes grouped by author.
+    #[allow(
+        clippy::iter_over_hash_type,
+        reason = "what comes out is sorted: rows by place, deletes by author and id"
+    )]
+    fn effects(&mut self) -> Result<Effects> {
+        let mut chosen: Vec<Vec<u32>> = vec![Vec::new(); self.batches.len()];
+        let mut deleted = Vec::new();
+        for (id, newest) in &self.newest {
+            match newest {
+                NewestVersion::Row { batch, row } => chosen[*batch].push(*row),
+                NewestVersion::Deleted { by } => deleted.push((self.authors.of(*by), id.clone())),
+            }
+        }
+        let mut parts = Vec::new();
+        for (at, (batch, mut chosen)) in self.batches.iter().zip(chosen).enumerate() {
+            self.authors.count_rows(at, chosen.len());
+            chosen.sort_unstable();
+            if chosen.len() == batch.num_rows() && !chosen.is_empty() {
+                parts.push(batch.clone());
+            } else if !chosen.is_empty() {
+                parts.push(rows::take_rows(batch, &chosen)?);
+            }
+        }
+        let upserts = (!parts.is_empty())
+            .then(|| rows::concat(&parts, &self.schema))
+            .transpose()?;
+        deleted.sort_unstable();
+        deleted
+            .iter()
+            .for_each(|(by, _)| self.authors.count_delete(*by));
+        let deleted: Vec<DocId> = deleted.into_iter().map(|(_, id)| id).collect();
+        let deletes = match (deleted.is_empty(), self.schema.id_kind) {
+            (false, Some(kind)) => Some(rows::id_array(kind, &deleted)?),
+            _ => None,
+        };
+        Ok(Effects { upserts, deletes })
+    }
+}
+
+fn read_only() -> Error {
+    Error::new(
+        ErrorKind::InvalidRequest,
+        Code::NamespaceReadOnly,
+        "the namespace is read-only: to allow writes, update its metadata with `\"read_only\": false`",
+    )
+}
+
+fn check_body(keyed: &KeyedRequest, body: Id16) -> Result<()> {
+    if keyed.body == body {
+        return Ok(());
+    }
+    Err(Error::new(
+        ErrorKind::Malformed,
+        Code::IdempotencyKeyReused,
+        "this `Idempotency-Key` was used before with another body",
+    ))
+}
+
+/// Fills in the seq and resolves replays within the group.
+pub(super) fn outcomes(dispositions: Vec<Disposition>, seq: WalSeq) -> Vec<Result<WriteOutcome>> {
+    let applied: Vec<Option<WriteOutcome>> = dispositions
+        .iter()
+        .map(|disposition| match disposition {
+            Disposition::Applies(outcome) => Some(WriteOutcome {
+                seq,
+                ..outcome.clone()
+            }),
+            Disposition::Repeats(_) | Disposition::RepeatsInGroup(_) | Disposition::Refused(_) => {
+                None
+            }
+        })
+        .collect();
+    dispositions
+        .into_iter()
+        .enumerate()
+        .map(|(position, disposition)| match disposition {
+            Disposition::Refused(error) => Err(error),
+            Disposition::Repeats(outcome) => Ok(outcome),
+            Disposition::Applies(_) => settled(&applied, position),
+            Disposition::RepeatsInGroup(first) => settled(&applied, first),
+        })
+        .collect()
+}
+
+fn settled(applied: &[Option<WriteOutcome>], position: usize) -> Result<WriteOutcome> {
+    applied
+        .get(position)
+        .cloned()
+        .flatten()
+        .ok_or_else(|| Error::internal("a repeated request has no first outcome"))
+}

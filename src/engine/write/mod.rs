@@ -1,0 +1,110 @@
+//! The write path: enqueue, form a group, commit it, respond.
+//!
+//! Requests that arrive while a commit is in flight form the next group. A group is evaluated against the newest known state,
+//! request by request, and becomes one slot. The commit runs on its own task, so a client that disconnects cannot leave it half
+//! done. Read `group.rs` next, then `stage.rs`, `gather.rs`, `commit.rs`.
+
+mod authors;
+pub mod bind;
+mod bulk;
+mod cast;
+mod commit;
+mod gather;
+mod group;
+mod pressure;
+mod stage;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use tokio::sync::oneshot;
+
+use self::cast::write_with_casts;
+use self::commit::{commit_group, settle};
+use self::pressure::hold_back;
+use crate::error::{Error, ErrorKind, Result};
+use crate::lsm::state::Lifecycle;
+use crate::lsm::{Entry, settings};
+use crate::maintain;
+use crate::namespace::{Namespace, WriteReply, WriteRequest};
+use crate::telemetry::Span;
+use crate::types::WalSeq;
+use crate::types::document::WriteOutcome;
+use crate::types::settings::SettingsChange;
+
+pub(crate) use self::bulk::{Batch, Run, commit_run, draft_segment};
+
+/// Writes one request: resolves once it is durable and visible to every strong read.
+///
+/// Cancel safe: the write may still happen.
+pub(crate) async fn write(
+    namespace: &Arc<Namespace>,
+    request: WriteRequest,
+) -> Result<WriteOutcome> {
+    match submit(namespace, request.clone()).await {
+        Err(refused) if refused.kind() == ErrorKind::InvalidRequest => {
+            Box::pin(write_with_casts(namespace, request, refused)).await
+        }
+        written => written,
+    }
+}
+
+/// Queues a request and waits for its outcome. The commit runs on its own task.
+async fn submit(namespace: &Arc<Namespace>, request: WriteRequest) -> Result<WriteOutcome> {
+    let shared = &namespace.shared;
+    namespace.touch();
+    Span::child("admission").scope(hold_back(namespace)).await?;
+    let (sender, answer) = oneshot::channel();
+    let reply = WriteReply {
+        sender,
+        span: Span::child("write"),
+    };
+    if namespace.enqueue(request, reply)? {
+        shared.tasks.spawn(drain_queue(Arc::clone(namespace)));
+    }
+    answer.await.unwrap_or_else(|_| {
+        Err(Error::outcome_unknown(
+            "the commit task ended without a result",
+        ))
+    })
+}
+
+/// Commits groups until the queue is empty.
+async fn drain_queue(namespace: Arc<Namespace>) {
+    loop {
+        let mut guard = namespace.lock_log().await;
+        // Form the group under the lock, so that it includes all requests that arrived during the last commit.
+        let Some((requests, replies)) = namespace.next_group() else {
+            return;
+        };
+        let outcomes = {
+            let span = Span::shared("commit", replies.iter().map(|reply| &reply.span));
+            span.number("elacsym.requests", requests.len());
+            let began_ms = namespace.shared.clock.monotonic_ms();
+            let committed = span
+                .scope(commit_group(&namespace, &mut guard, &requests))
+                .await;
+            settle(&namespace, committed, &requests, began_ms, &span)
+        };
+        drop(guard);
+        for (reply, outcome) in replies.into_iter().zip(outcomes) {
+            drop(reply.span);
+            // The client may have disconnected; the write stands.
+            let _ = reply.sender.send(outcome);
+        }
+    }
+}
+
+/// Changes settings. Errors: `NotFound`, `Unavailable`, `OutcomeUnknown`.
+pub(crate) async fn configure(
+    namespace: &Arc<Namespace>,
+    change: SettingsChange,
+) -> Result<WalSeq> {
+    let settings = settings::to_config(change);
+    let entry = |batch| Entry::Configure {
+        batch,
+        settings: settings.clone(),
+    };
+    maintain::commit_alone(namespace, Lifecycle::Live, entry).await
+}

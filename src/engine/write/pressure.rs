@@ -1,0 +1,127 @@
+//! Backpressure: writes are delayed, then rejected, when flushes fall behind. They are only delayed when merges fall behind.
+
+use std::sync::Arc;
+
+use crate::error::{Code, Error, ErrorKind, Fact, Result};
+use crate::lsm::pick;
+use crate::maintain;
+use crate::namespace::Namespace;
+use crate::runtime::clock::sleep_ms;
+
+/// Longest delay of one write, milliseconds.
+const DELAY_MS_MAX: u64 = 500;
+/// The lowest segment limit of any merge policy. Below it, the policy need not be consulted.
+const MAX_SEGMENTS_LEAST: usize = 2;
+
+/// The backpressure on a write, based on the tail's memory use.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Pressure {
+    None,
+    Delay { ms: u64 },
+    Refuse,
+}
+
+fn pressure(tail_bytes: u64, slow_bytes: u64, max_bytes: u64) -> Pressure {
+    if tail_bytes >= max_bytes {
+        return Pressure::Refuse;
+    }
+    if tail_bytes < slow_bytes || max_bytes <= slow_bytes {
+        return Pressure::None;
+    }
+    let over = tail_bytes - slow_bytes;
+    let ms =
+        (u128::from(DELAY_MS_MAX) * u128::from(over) / u128::from(max_bytes - slow_bytes)) as u64;
+    Pressure::Delay { ms }
+}
+
+/// The write delay for `n_small` small segments. Never rejects: merges may be blocked by a corrupt segment, which no flush
+/// repairs.
+fn crowding_ms(n_small: usize, max_segments: usize) -> u64 {
+    let slow = max_segments.max(1).saturating_mul(2);
+    let over = n_small.saturating_sub(slow).min(slow) as u64;
+    DELAY_MS_MAX * over / slow as u64
+}
+
+/// The write delay due to the merge backlog, milliseconds.
+fn wait_for_merges_ms(namespace: &Namespace) -> u64 {
+    let view = namespace.view();
+    let n_segments = view.state.segments.len();
+    if crowding_ms(n_segments, MAX_SEGMENTS_LEAST) == 0 || namespace.due_merge(&view).is_none() {
+        return 0;
+    }
+    let policy = namespace.merge_policy(&view.state);
+    crowding_ms(pick::n_small(&view.state, &policy), policy.max_segments)
+}
+
+/// Delays or rejects a write, and requests a flush. Errors: `QuotaExceeded` at the limit.
+///
+/// Commits request flushes too, but there are no commits while every write is rejected, e.g. after a restart.
+pub(super) async fn hold_back(namespace: &Arc<Namespace>) -> Result<()> {
+    let options = &namespace.shared.options;
+    let tail_bytes = namespace.view().tail.memory_bytes;
+    let pressure = pressure(tail_bytes, options.tail_slow_bytes, options.tail_max_bytes);
+    if pressure != Pressure::None {
+        maintain::flush_soon(namespace);
+    }
+    match pressure {
+        Pressure::None => {
+            sleep_ms_if_any(wait_for_merges_ms(namespace)).await;
+            Ok(())
+        }
+        Pressure::Delay { ms } => {
+            sleep_ms_if_any(ms.max(wait_for_merges_ms(namespace))).await;
+            Ok(())
+        }
+        Pressure::Refuse => Err(Error::new(
+            ErrorKind::QuotaExceeded,
+            Code::TailFull,
+            format!(
+                "namespace `{}` holds {tail_bytes} bytes of unindexed rows, expected less than {}",
+                namespace.name, options.tail_max_bytes
+            ),
+        )
+        .with_fact(Fact::TailBytes(tail_bytes))
+        .with_retry_after_ms(5_000)),
+    }
+}
+
+async fn sleep_ms_if_any(ms: u64) {
+    if ms > 0 {
+        sleep_ms(ms).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn crowding_delays_from_twice_the_most_segments_up_to_the_longest_delay() {
+        for (n_small, expected) in [
+            (0, 0),
+            (32, 0),
+            (33, 15),
+            (48, 250),
+            (64, 500),
+            (1_000, 500),
+        ] {
+            assert_eq!(crowding_ms(n_small, 16), expected, "{n_small} segments");
+        }
+    }
+
+    #[test]
+    fn pressure_grows_from_none_over_delay_to_refusal() {
+        let cases = [
+            (0, Pressure::None),
+            (99, Pressure::None),
+            (100, Pressure::Delay { ms: 0 }),
+            (150, Pressure::Delay { ms: 250 }),
+            (199, Pressure::Delay { ms: 495 }),
+            (200, Pressure::Refuse),
+            (u64::MAX, Pressure::Refuse),
+        ];
+        for (bytes, expected) in cases {
+            assert_eq!(pressure(bytes, 100, 200), expected, "{bytes} bytes");
+        }
+    }
+}

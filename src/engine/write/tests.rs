@@ -1,0 +1,129 @@
+//! Groups evaluated on states that need no store.
+
+use std::sync::Arc;
+
+use arrow_array::ArrayRef;
+
+use super::gather::GroupInputs;
+use super::group::{Commit, Disposition, evaluate};
+use crate::error::ErrorKind;
+use crate::lsm::entry::Id16;
+use crate::lsm::{Entry, Rotation, State, Tail};
+use crate::namespace::WriteRequest;
+use crate::rows;
+use crate::types::document::{Document, RawValue, WriteBatch};
+use crate::types::{DocId, IdKind, NamespaceSchema};
+
+fn patch(id: i64) -> WriteRequest {
+    let patch = Document {
+        id: RawValue::Int(id),
+        attributes: vec![(Arc::from("n"), RawValue::Int(1))],
+    };
+    let batch = WriteBatch {
+        patches: vec![patch],
+        has_patches: true,
+        ..WriteBatch::default()
+    };
+    WriteRequest {
+        batch: Arc::new(batch),
+        key: None,
+    }
+}
+
+#[test]
+fn documents_without_room_refuse_the_first_request_for_good_and_later_ones_for_now() {
+    let mut state = State::initial(Rotation::default());
+    state.schema = Arc::new(NamespaceSchema {
+        id_kind: Some(IdKind::Uint),
+        ..NamespaceSchema::default()
+    });
+    let gathered = GroupInputs {
+        beyond: [DocId::Uint(7)].into(),
+        most_bytes: 4_711,
+        ..GroupInputs::default()
+    };
+    let requests = [patch(7), patch(8), patch(7)];
+    let group = evaluate(&state, &Tail::default(), gathered, &requests, Id16(1));
+    let dispositions = group.expect("a group").dispositions;
+    let [
+        Disposition::Refused(first),
+        Disposition::Applies(second),
+        Disposition::Refused(third),
+    ] = dispositions.as_slice()
+    else {
+        panic!("other fates: {dispositions:?}");
+    };
+    assert_eq!(first.kind(), ErrorKind::TooLarge, "{first}");
+    assert_eq!(second.rows_patched, Some(0));
+    assert_eq!(third.kind(), ErrorKind::Unavailable, "{third}");
+    assert!(third.retry_after_ms().is_some(), "{third}");
+    for error in [first, third] {
+        assert!(error.message().contains("4711 bytes"), "{error}");
+    }
+}
+
+/// A request that upserts some ids and deletes others, sent with a key.
+fn request(key: &str, upserts: &[i64], deletes: &[i64]) -> WriteRequest {
+    let document = |id: &i64| Document {
+        id: RawValue::Int(*id),
+        attributes: Vec::new(),
+    };
+    let batch = WriteBatch {
+        upserts: upserts.iter().map(document).collect(),
+        deletes: deletes.iter().copied().map(RawValue::Int).collect(),
+        author: Some(key.into()),
+        ..WriteBatch::default()
+    };
+    WriteRequest {
+        batch: Arc::new(batch),
+        key: None,
+    }
+}
+
+/// The commit that `requests` produce in an empty namespace.
+fn commit_of(requests: &[WriteRequest]) -> Commit {
+    let state = State::initial(Rotation::default());
+    let nothing = GroupInputs::default();
+    let group = evaluate(&state, &Tail::default(), nothing, requests, Id16(1));
+    group.expect("a group").commit.expect("an entry")
+}
+
+#[test]
+fn entry_tells_which_key_wrote_each_document_that_is_left_and_each_delete() {
+    let requests = [
+        request("a", &[5, 1], &[9]),
+        request("a", &[2], &[]),
+        request("b", &[1, 3], &[8, 5]),
+        request("c", &[3], &[]),
+        request("a", &[], &[7]),
+    ];
+    let commit = commit_of(&requests);
+    let Entry::Write(write) = &commit.entry else {
+        panic!("another entry: {:?}", commit.entry);
+    };
+    let authors = write.authors.iter();
+    let authors: Vec<_> = authors
+        .map(|one| (&*one.key, one.rows, one.deletes))
+        .collect();
+    assert_eq!(
+        authors,
+        [("a", 1, 1), ("b", 1, 2), ("c", 1, 0), ("a", 0, 1)]
+    );
+    let ids = |column: &ArrayRef| rows::ids_of(column);
+    let upserts = commit.effects.upserts.expect("rows");
+    assert_eq!(ids(rows::id_column(&upserts)), [2, 1, 3].map(DocId::Uint));
+    let deletes = commit.effects.deletes.expect("deletes");
+    assert_eq!(ids(&deletes), [9, 5, 8, 7].map(DocId::Uint));
+}
+
+#[test]
+fn entry_of_requests_without_keys_names_nobody() {
+    let mut batch = WriteBatch::clone(&request("", &[1], &[2]).batch);
+    batch.author = None;
+    let requests = [WriteRequest {
+        batch: Arc::new(batch),
+        key: None,
+    }];
+    let commit = commit_of(&requests);
+    assert!(matches!(&commit.entry, Entry::Write(write) if write.authors.is_empty()));
+}
