@@ -4,9 +4,10 @@ pub mod access;
 pub mod cli;
 pub mod files;
 pub mod http;
+pub mod observability;
 
 #[doc(hidden)]
 pub use elacsym_engine::{
-    background, config, error, filter, format, index, lsm, manifest, namespace, query, rows,
+    background, config, db, error, filter, format, index, lsm, manifest, namespace, query, rows,
     runtime, segment, store, telemetry, text, types, vector, wal,
 };

@@ -449,18 +449,29 @@ impl Subquery {
     }
 }
 
+impl QueryRequest {
+    /// Creates a strongly consistent request with default options.
+    pub fn new(asks: Vec<Subquery>) -> Self {
+        Self {
+            asks,
+            fuse: None,
+            explain: false,
+            explain_rows: false,
+            consistency: Consistency::Strong,
+            as_of: None,
+            allow_degraded: false,
+            plan: None,
+            target_recall: None,
+        }
+    }
+}
+
 impl From<Query> for QueryRequest {
     fn from(query: Query) -> Self {
         Self {
             consistency: query.consistency,
-            as_of: None,
             allow_degraded: query.allow_degraded,
-            asks: vec![Subquery::Rows(query)],
-            fuse: None,
-            explain: false,
-            explain_rows: false,
-            plan: None,
-            target_recall: None,
+            ..Self::new(vec![Subquery::Rows(query)])
         }
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::condition::Condition;
 use super::filter::Filter;
-use super::{AttributeType, DistanceMetric, FullTextChange, IdKind};
+use super::{AttributeType, DistanceMetric, FullTextChange, IdKind, NamespaceSchema};
 
 /// An untyped request value: JSON's types, with number lists kept flat because most of them are vectors.
 #[derive(Debug, Clone, PartialEq)]
@@ -141,6 +141,8 @@ pub struct WriteBatch {
     pub casts_lists: bool,
     /// `distance_metric`.
     pub distance_metric: Option<DistanceMetric>,
+    /// The metric if this write brings the first vectors and has no `distance_metric`.
+    pub default_metric: Option<DistanceMetric>,
     /// `upsert_condition`: evaluated per id against the current document; a missing document is
     /// inserted unconditionally.
     pub upsert_condition: Option<Condition>,
@@ -159,6 +161,14 @@ pub struct WriteBatch {
 }
 
 impl WriteBatch {
+    /// The metric that the write requires, given a schema that already has its attributes.
+    pub fn metric_for(&self, schema: &NamespaceSchema) -> Option<DistanceMetric> {
+        let default = self
+            .default_metric
+            .filter(|_| schema.metric.is_none() && !schema.vectors().is_empty());
+        self.distance_metric.or(default)
+    }
+
     /// Whether it patches documents, by id or by filter.
     pub fn is_patching(&self) -> bool {
         self.has_patches || !self.patches.is_empty() || self.patch_by_filter.is_some()

@@ -248,7 +248,10 @@ impl FullText {
             ));
         } else if !(1..=254).contains(&max_token_length) {
             "`max_token_length`: expected 1 to 254"
-        } else if self.k1.0 <= 0.0 || self.k3.0 <= 0.0 {
+        } else if ![self.k1.0, self.k3.0]
+            .iter()
+            .all(|k| k.is_finite() && *k > 0.0)
+        {
             "`k1` and `k3`: expected numbers above 0"
         } else if !(0.0..=1.0).contains(&self.b.0) {
             "`b`: expected 0 to 1"

@@ -16,9 +16,8 @@ pub struct NamespaceName(Arc<str>);
 impl NamespaceName {
     /// Validates a name. Errors: `InvalidRequest`.
     pub fn parse(name: &str) -> Result<Self> {
-        let legal = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
         let fits = (1..=limits::NAMESPACE_NAME_BYTES_MAX).contains(&name.len());
-        if fits && name.bytes().all(legal) && name != "." && name != ".." {
+        if fits && name.bytes().all(Self::allows) && name != "." && name != ".." {
             Ok(Self(name.into()))
         } else {
             Err(Error::new(
@@ -31,6 +30,11 @@ impl NamespaceName {
                 ),
             ))
         }
+    }
+
+    /// Whether a name may contain this byte.
+    pub fn allows(byte: u8) -> bool {
+        byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.')
     }
 
     /// The name as text.

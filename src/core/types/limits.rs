@@ -48,8 +48,6 @@ pub const AGGREGATES_MAX: usize = 8;
 pub const GROUP_KEYS_MAX: usize = 8;
 /// Maximum total size of the group keys held by one part of a scan: bounds memory for long keys.
 pub const GROUPED_KEY_BYTES_MAX: usize = 64 << 20;
-/// Maximum number of queries in one request (the public API's limit).
-pub const QUERIES_MAX: usize = 16;
 /// Deepest nesting of a rank expression: bounds recursion on hostile input.
 pub const RANK_DEPTH_MAX: usize = 32;
 /// Maximum number of clauses of a rank expression: each computes a value per row.

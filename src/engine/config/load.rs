@@ -47,18 +47,48 @@ pub fn resolve(
     };
     let environment: Vec<_> = environment.into_iter().collect();
     let rust_log = source::rust_log(&environment);
-    let variables = environment
-        .iter()
-        .filter_map(|(name, value)| name.to_str().zip(value.to_str()));
-    let mut settings = Settings {
-        environment: variables.collect(),
-        ..Settings::default()
-    };
+    let mut settings = defaults(&environment);
     assignments.extend(source::from_environment(environment));
     assignments.extend(source::from_flags(flags));
 
     settings.log.rust_log = rust_log.filter(|_| !assignments.iter().any(sets_level));
-    for assignment in &assignments {
+    complete(settings, &assignments, problems)
+}
+
+/// Resolves the settings of an embedded engine from (`section.key`, value) pairs and the cloud providers' variables. The
+/// settings file and `ELACSYM_` variables belong to the server and are not read.
+///
+/// Errors: as `load`.
+pub fn from_options<'a>(options: impl IntoIterator<Item = (&'a str, &'a str)>) -> Result<Settings> {
+    let assignments: Vec<_> = options
+        .into_iter()
+        .map(|(name, value)| Assignment {
+            name: name.to_owned(),
+            place: Origin::Program,
+            given: RawValue::Untyped(value.to_owned()),
+        })
+        .collect();
+    let environment: Vec<_> = environment().collect();
+    complete(defaults(&environment), &assignments, Vec::new())
+}
+
+fn defaults(environment: &[(OsString, OsString)]) -> Settings {
+    let variables = environment
+        .iter()
+        .filter_map(|(name, value)| name.to_str().zip(value.to_str()));
+    Settings {
+        environment: variables.collect(),
+        ..Settings::default()
+    }
+}
+
+/// Applies the assignments in order and validates the result.
+fn complete(
+    mut settings: Settings,
+    assignments: &[Assignment],
+    mut problems: Vec<String>,
+) -> Result<Settings> {
+    for assignment in assignments {
         problems.extend(apply(&mut settings, assignment).err());
     }
     // Cross-key validation would only restate the errors of individual keys.
@@ -95,7 +125,9 @@ fn apply(settings: &mut Settings, assignment: &Assignment) -> Result<(), String>
 fn unknown(assignment: &Assignment) -> String {
     let nearest = match &assignment.place {
         Origin::Environment { variable } => keys::nearest(variable, source::variable_of),
-        Origin::File { .. } | Origin::Flag => keys::nearest(&assignment.name, str::to_owned),
+        Origin::File { .. } | Origin::Flag | Origin::Program => {
+            keys::nearest(&assignment.name, str::to_owned)
+        }
     };
     let is_nested = assignment.given == RawValue::Other("table") && assignment.name.contains('.');
     let hint = if is_nested {
@@ -118,6 +150,7 @@ fn named(assignment: &Assignment) -> String {
             format!("environment variable `{variable}`")
         }
         Origin::Flag => format!("key `{name}` on the command line"),
+        Origin::Program => format!("option `{name}`"),
     }
 }
 

@@ -18,7 +18,7 @@ mod tests;
 use serde::Serialize;
 
 pub use environment::Environment;
-pub use load::{load, resolve};
+pub use load::{from_options, load, resolve};
 pub use sections::{
     AUTO, AuthSettings, BackgroundSettings, BulkSettings, CacheSettings, CompactionSettings,
     ComputeSettings, FlushSettings, GcSettings, LogSettings, MetricsSettings, QuerySettings,

@@ -73,6 +73,8 @@ pub(super) enum Origin {
     Environment { variable: String },
     /// A command-line flag.
     Flag,
+    /// An option of an embedded engine.
+    Program,
 }
 
 /// Prefix of test variables, which are not settings.

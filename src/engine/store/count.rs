@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use async_trait::async_trait;
 use bytes::Bytes;
 
-use super::{Attempts, Bucket, CreateOutcome, GetOutcome, ListEntry, StoreError, StoreKind};
+use super::{Bucket, CreateOutcome, GetOutcome, ListEntry, StoreError, StoreKind};
 
 /// Request and byte counts. Subtract two snapshots for a delta.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -231,16 +231,8 @@ impl Bucket for CountingLayer {
         self.ask(self.inner.delete(key)).await
     }
 
-    async fn evict_hint(&self, key: &str) {
-        self.inner.evict_hint(key).await;
-    }
-
-    async fn back_off(&self, attempts: &mut Attempts, retry_after_ms: Option<u64>) -> bool {
-        self.inner.back_off(attempts, retry_after_ms).await
-    }
-
-    fn may_ignore_case(&self) -> bool {
-        self.inner.may_ignore_case()
+    fn inner(&self) -> Option<&dyn Bucket> {
+        Some(&*self.inner)
     }
 
     fn kind(&self) -> StoreKind {

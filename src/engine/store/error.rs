@@ -2,10 +2,6 @@
 
 use crate::error::{Code, Error, ErrorKind};
 
-/// The reason reported when a create gets a 501.
-pub(super) const NO_PUT_IF_ABSENT: &str =
-    "no put-if-absent: the store answers conditional writes with 501 Not Implemented";
-
 /// A failed store operation: either it had no effect, or its outcome is unknown.
 ///
 /// The same distinction drives retries of idempotent operations: a `Determinate` failure would recur, an
@@ -21,6 +17,8 @@ pub enum StoreError {
         key: String,
         /// The message from the store or operating system.
         reason: String,
+        /// Whether the store reported that it does not support conditional writes.
+        lacks_put_if_absent: bool,
     },
     /// The operation may have happened, or may still happen.
     #[error("store returned no definite response to {operation} of `{key}`: {reason}")]
@@ -47,6 +45,19 @@ impl StoreError {
             operation,
             key: key.into(),
             reason: reason.to_string(),
+            lacks_put_if_absent: false,
+        }
+    }
+
+    /// Creates the error for a create that got a 501.
+    pub(super) fn no_put_if_absent(key: &str) -> Self {
+        let reason =
+            "no put-if-absent: the store answers conditional writes with 501 Not Implemented";
+        Self::Determinate {
+            operation: "create",
+            key: key.to_owned(),
+            reason: reason.to_owned(),
+            lacks_put_if_absent: true,
         }
     }
 
@@ -74,7 +85,13 @@ impl StoreError {
 
     /// Whether the store reported that it does not support conditional writes.
     pub fn lacks_put_if_absent(&self) -> bool {
-        matches!(self, Self::Determinate { reason, .. } if reason == NO_PUT_IF_ABSENT)
+        matches!(
+            self,
+            Self::Determinate {
+                lacks_put_if_absent: true,
+                ..
+            }
+        )
     }
 
     /// Whether retrying an idempotent operation may help.
@@ -97,4 +114,11 @@ impl From<StoreError> for Error {
         )
         .with_retry_after_ms(1_000)
     }
+}
+
+/// The root cause of an error.
+pub(super) fn innermost<'a>(
+    error: &'a (dyn std::error::Error + 'static),
+) -> &'a (dyn std::error::Error + 'static) {
+    error.source().map_or(error, innermost)
 }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use tokio::sync::OnceCell;
 
 use super::conformance::{self, Violation};
-use super::{Attempts, Bucket, CreateOutcome, GetOutcome, ListEntry, StoreError, StoreKind, probe};
+use super::{Bucket, CreateOutcome, GetOutcome, ListEntry, StoreError, StoreKind, probe};
 use crate::types::Entropy;
 
 /// A bucket layer that runs the conformance checks before its first create, and rejects all creates if one fails.
@@ -80,16 +80,8 @@ impl Bucket for Gate {
         self.inner.delete(key).await
     }
 
-    async fn evict_hint(&self, key: &str) {
-        self.inner.evict_hint(key).await;
-    }
-
-    async fn back_off(&self, attempts: &mut Attempts, retry_after_ms: Option<u64>) -> bool {
-        self.inner.back_off(attempts, retry_after_ms).await
-    }
-
-    fn may_ignore_case(&self) -> bool {
-        self.inner.may_ignore_case()
+    fn inner(&self) -> Option<&dyn Bucket> {
+        Some(&*self.inner)
     }
 
     fn kind(&self) -> StoreKind {

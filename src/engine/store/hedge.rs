@@ -149,8 +149,8 @@ impl Bucket for HedgeLayer {
         self.inner.delete(key).await
     }
 
-    async fn evict_hint(&self, key: &str) {
-        self.inner.evict_hint(key).await;
+    fn inner(&self) -> Option<&dyn Bucket> {
+        Some(&*self.inner)
     }
 
     fn kind(&self) -> StoreKind {

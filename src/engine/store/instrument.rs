@@ -214,12 +214,8 @@ impl Bucket for TelemetryLayer {
         .await
     }
 
-    async fn evict_hint(&self, key: &str) {
-        self.inner.evict_hint(key).await;
-    }
-
-    fn may_ignore_case(&self) -> bool {
-        self.inner.may_ignore_case()
+    fn inner(&self) -> Option<&dyn Bucket> {
+        Some(&*self.inner)
     }
 
     fn kind(&self) -> StoreKind {

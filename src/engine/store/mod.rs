@@ -15,12 +15,14 @@ use crate::types::Timestamp;
 pub mod cache;
 #[cfg(test)]
 pub(crate) mod case_folding;
-mod clients;
+#[cfg(feature = "cloud")]
+pub mod cloud;
 pub mod conformance;
 pub mod count;
 #[cfg(test)]
 pub(crate) mod dated;
 pub mod error;
+mod exchange;
 #[cfg(any(test, feature = "fault"))]
 pub mod fault;
 pub mod gate;
@@ -37,13 +39,13 @@ pub mod resolve;
 pub mod retry;
 #[cfg(test)]
 mod tests;
-mod transport;
 mod verified;
 
 pub use error::StoreError;
 pub use open::open;
 pub use options::StoreOptions;
 pub use probe::probe;
+pub use provider::Provider;
 pub use resolve::{Ownership, create_once};
 pub use verified::{VerifiedRead, read_verified};
 
@@ -166,19 +168,34 @@ pub trait Bucket: Send + Sync + fmt::Debug {
     ) -> Result<Vec<ListEntry>, StoreError>;
     /// Deletes an object. Succeeds if it is missing.
     async fn delete(&self, key: &str) -> Result<(), StoreError>;
+    /// The bucket that this layer wraps; `None` for a backend. `evict_hint`, `back_off` and `may_ignore_case` forward to it.
+    fn inner(&self) -> Option<&dyn Bucket> {
+        None
+    }
     /// Hints that the object will not be read again soon, so the backend may evict it from the page cache. Best effort.
-    async fn evict_hint(&self, _key: &str) {}
+    async fn evict_hint(&self, key: &str) {
+        if let Some(inner) = self.inner() {
+            inner.evict_hint(key).await;
+        }
+    }
     /// Waits before the caller retries a create, at least as long as the store requested; `false` once the retry budget
     /// is spent. A bucket without a retry policy does not wait.
-    async fn back_off(&self, _attempts: &mut Attempts, _retry_after_ms: Option<u64>) -> bool {
-        true
+    async fn back_off(&self, attempts: &mut Attempts, retry_after_ms: Option<u64>) -> bool {
+        match self.inner() {
+            Some(inner) => inner.back_off(attempts, retry_after_ms).await,
+            None => true,
+        }
     }
     /// Whether keys that differ only in case may name the same object. Listings preserve the original case.
     fn may_ignore_case(&self) -> bool {
-        false
+        self.inner().is_some_and(Bucket::may_ignore_case)
     }
     /// The kind of backend.
     fn kind(&self) -> StoreKind;
+    /// The API of an HTTP store; `None` for other kinds.
+    fn provider(&self) -> Option<Provider> {
+        Provider::of_url(self.url())
+    }
     /// The URL, without secrets, for messages.
     fn url(&self) -> &str;
 }

@@ -18,10 +18,13 @@ use object_store::{
     PutPayload,
 };
 
-use super::clients::{Clients, innermost};
-use super::error::NO_PUT_IF_ABSENT;
-use super::transport::Exchange;
-use super::{Bucket, CreateOutcome, GetOutcome, ListEntry, ObjectData, StoreError, StoreKind, key};
+#[cfg(feature = "cloud")]
+use super::cloud::clients::Clients;
+use super::error::innermost;
+use super::exchange::Exchange;
+use super::{
+    Bucket, CreateOutcome, GetOutcome, ListEntry, ObjectData, Provider, StoreError, StoreKind, key,
+};
 use crate::types::Timestamp;
 
 /// Maximum pages per listing, in case a store returns continuation tokens forever.
@@ -56,6 +59,7 @@ impl ObjectBucket {
     }
 
     /// Creates an HTTP bucket. `root` is empty or ends in `/`; `url` contains no secrets.
+    #[cfg(feature = "cloud")]
     pub(super) fn http(clients: Clients, root: String, url: String) -> Self {
         Self {
             once: clients.once,
@@ -141,8 +145,9 @@ impl ObjectBucket {
     ) -> Result<Vec<ListEntry>, StoreError> {
         let mut full = format!("{}{prefix}", self.root);
         // The Azure client drops a blob whose name equals the prefix, taking it for a directory.
-        let is_widened =
-            self.url.starts_with("az://") && !full.ends_with('/') && full.pop().is_some();
+        let is_widened = self.provider() == Some(Provider::Azure)
+            && !full.ends_with('/')
+            && full.pop().is_some();
         let offset = start_after.map(|after| format!("{}{after}", self.root));
         let mut rows = Vec::new();
         let mut token = None;
@@ -220,9 +225,7 @@ impl Bucket for ObjectBucket {
                 store_date: exchange.date,
             }),
             Err(ObjectError::AlreadyExists { .. }) => Ok(CreateOutcome::Exists),
-            Err(_) if exchange.status == Some(501) => {
-                Err(StoreError::determinate("create", key, NO_PUT_IF_ABSENT))
-            }
+            Err(_) if exchange.status == Some(501) => Err(StoreError::no_put_if_absent(key)),
             Err(error) if !exchange.sent || refused(&error, exchange) => {
                 Err(StoreError::determinate("create", key, describe(&error)))
             }

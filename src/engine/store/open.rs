@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use super::clients::Clients;
+#[cfg(feature = "cloud")]
+use super::cloud;
 use super::local::{LocalBucket, SweepStats};
 use super::object::ObjectBucket;
 pub use super::options::StoreOptions;
-use super::provider::{ClientConfig, Provider};
-use super::{Bucket, key};
+use super::{Bucket, Provider};
 use crate::error::{Code, Error, ErrorKind, Result};
 
 /// Opens the bucket at `file:///abs/dir`, a plain path, `memory://`, `s3://bucket/prefix`, `gs://bucket/prefix` or
@@ -23,37 +23,17 @@ pub async fn open(url: &str, options: &StoreOptions) -> Result<Arc<dyn Bucket>> 
     if scheme == "memory" {
         return Ok(Arc::new(ObjectBucket::memory()));
     }
-    let provider = Provider::of_scheme(scheme).ok_or_else(|| {
+    let provider = Provider::of_url(url).ok_or_else(|| {
         bad_url(format!(
             "unknown store scheme `{scheme}`: expected file, memory, s3, gs or az, or a path"
         ))
     })?;
-    let place = BucketUrl::parse(scheme, rest)?;
-    if provider == Provider::S3 && place.name.ends_with("--x-s3") {
-        return Err(bad_url(format!(
-            "`{}` is a directory bucket of S3 Express One Zone, which cannot list keys in order: use a general purpose bucket",
-            place.name
-        )));
-    }
-    let config = ClientConfig::new(provider, &place.name, options);
-    let endpoint = config.endpoint().ok_or_else(|| {
-        bad_url("the store's endpoint is not a URL: expected `https://HOST` in `storage.endpoint`")
-    })?;
-    if endpoint.starts_with("http://") && !options.allow_http {
-        return Err(bad_url(format!(
-            "endpoint {endpoint} is not encrypted: use https, or set `storage.allow_http = true`"
-        )));
-    }
-    provide_tls();
-    Ok(place.bucket(Clients::connect(&config, options).await?))
+    cloud::open(provider, scheme, rest, options).await
 }
 
 /// Describes a bucket opened with `options`: its URL and endpoint, if any, without secrets.
 pub fn location(url: &str, options: &StoreOptions) -> String {
-    let provider = url
-        .split_once("://")
-        .and_then(|(scheme, _)| Provider::of_scheme(scheme));
-    match provider.and_then(|provider| ClientConfig::new(provider, "", options).endpoint()) {
+    match Provider::of_url(url).and_then(|provider| cloud::endpoint(provider, options)) {
         Some(endpoint) => format!("{url} at {endpoint}"),
         None => url.to_owned(),
     }
@@ -107,65 +87,26 @@ fn file_path(rest: &str) -> Result<String> {
         .ok_or_else(|| bad_url(format!("invalid store url `file://{rest}`: not a path")))
 }
 
-/// A bucket name and key prefix.
-struct BucketUrl<'a> {
-    scheme: &'a str,
-    name: String,
-    /// Empty or ending in `/`.
-    root: String,
-}
-
-impl<'a> BucketUrl<'a> {
-    fn parse(scheme: &'a str, rest: &str) -> Result<Self> {
-        let (name, prefix) = rest.split_once('/').unwrap_or((rest, ""));
-        let legal = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
-        // An `@`, `:` or `?` here suggests a misplaced credential: reject it without echoing it.
-        if name.is_empty() || !name.bytes().all(legal) {
-            return Err(bad_url(format!(
-                "invalid store url: expected `{scheme}://bucket/prefix` with letters, digits, - _ . in the bucket"
-            )));
-        }
-        let prefix = prefix.trim_end_matches('/');
-        if prefix.is_empty() {
-            return Ok(Self {
-                scheme,
-                name: name.to_owned(),
-                root: String::new(),
-            });
-        }
-        let plain = |byte: u8| legal(byte) || matches!(byte, b'/' | b'=' | b'+');
-        if !prefix.bytes().all(plain) || key::check("open", prefix).is_err() {
-            return Err(bad_url(format!(
-                "invalid store url: the prefix after `{scheme}://{name}/` may hold parts of letters, digits, - _ . = + only"
-            )));
-        }
-        Ok(Self {
-            scheme,
-            name: name.to_owned(),
-            root: format!("{prefix}/"),
-        })
-    }
-
-    fn bucket(&self, clients: Clients) -> Arc<dyn Bucket> {
-        let root = self.root.trim_end_matches('/');
-        let url = if root.is_empty() {
-            format!("{}://{}", self.scheme, self.name)
-        } else {
-            format!("{}://{}/{root}", self.scheme, self.name)
-        };
-        Arc::new(ObjectBucket::http(clients, self.root.clone(), url))
-    }
-}
-
-/// Installs ring as the TLS provider, unless one is already installed.
-pub fn provide_tls() {
-    static ONCE: std::sync::Once = std::sync::Once::new();
-    ONCE.call_once(|| {
-        // An error means that a provider is already installed.
-        let _ = rustls::crypto::ring::default_provider().install_default();
-    });
-}
-
-fn bad_url(message: impl Into<String>) -> Error {
+pub(super) fn bad_url(message: impl Into<String>) -> Error {
     Error::new(ErrorKind::InvalidRequest, Code::InvalidStoreUrl, message)
+}
+
+#[cfg(not(feature = "cloud"))]
+mod cloud {
+    use super::{Arc, Bucket, Provider, Result, StoreOptions, bad_url};
+
+    pub(super) async fn open(
+        _: Provider,
+        scheme: &str,
+        _: &str,
+        _: &StoreOptions,
+    ) -> Result<Arc<dyn Bucket>> {
+        Err(bad_url(format!(
+            "`{scheme}://` needs the `cloud` feature of elacsym-engine"
+        )))
+    }
+
+    pub(super) fn endpoint(_: Provider, _: &StoreOptions) -> Option<String> {
+        None
+    }
 }

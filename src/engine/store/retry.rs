@@ -174,10 +174,6 @@ impl Bucket for RetryLayer {
         self.repeat(|| self.inner.delete(key)).await
     }
 
-    async fn evict_hint(&self, key: &str) {
-        self.inner.evict_hint(key).await;
-    }
-
     async fn back_off(&self, attempts: &mut Attempts, retry_after_ms: Option<u64>) -> bool {
         attempts.n_failed += 1;
         let wait_ms = self.wait_ms(attempts.n_failed, retry_after_ms);
@@ -189,8 +185,8 @@ impl Bucket for RetryLayer {
         is_in_budget
     }
 
-    fn may_ignore_case(&self) -> bool {
-        self.inner.may_ignore_case()
+    fn inner(&self) -> Option<&dyn Bucket> {
+        Some(&*self.inner)
     }
 
     fn kind(&self) -> StoreKind {

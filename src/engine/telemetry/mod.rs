@@ -1,12 +1,10 @@
-//! Telemetry of a node: metrics, traces and log lines.
+//! Telemetry of a node: metrics and traces.
 //!
-//! Owns: the registry, metric names and buckets, spans and their export, the log subscriber.
-//! Must not know: its callers.
+//! Owns: the registry, metric names and buckets, spans and their sampling.
+//! Must not know: its callers, where spans and log lines go.
 //! Read `metrics.rs` first.
 
-pub mod log;
 pub mod metrics;
-pub mod otlp;
 mod sampler;
 mod trace;
 
@@ -14,4 +12,4 @@ mod trace;
 mod tests;
 
 pub use metrics::Metrics;
-pub use trace::{Links, Span};
+pub use trace::{Links, Span, install_tracer};

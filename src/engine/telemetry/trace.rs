@@ -12,12 +12,12 @@ use http::{HeaderMap, HeaderName};
 use opentelemetry::context::{FutureExt, WithContext};
 use opentelemetry::propagation::TextMapPropagator;
 use opentelemetry::trace::{
-    Link, SpanBuilder, SpanContext, SpanKind, SpanRef, Status, TraceContextExt,
+    Link, SpanBuilder, SpanContext, SpanKind, SpanRef, Status, TraceContextExt, TracerProvider,
 };
 use opentelemetry::{Context, KeyValue};
 use opentelemetry_http::{HeaderExtractor, HeaderInjector};
 use opentelemetry_sdk::propagation::TraceContextPropagator;
-use opentelemetry_sdk::trace::SdkTracer;
+use opentelemetry_sdk::trace::{Config, SdkTracer, SdkTracerProvider, TracerProviderBuilder};
 use parking_lot::Mutex;
 
 use super::sampler::HeadSampler;
@@ -28,7 +28,15 @@ static TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
 const LINKS_MAX: usize = 64;
 
 /// The tracer of the process and its sampler; unset while tracing is off.
-pub(super) static TRACER: OnceLock<(SdkTracer, HeadSampler)> = OnceLock::new();
+static TRACER: OnceLock<(SdkTracer, HeadSampler)> = OnceLock::new();
+
+/// Turns tracing on for the process, with the sampler that `OTEL_TRACES_SAMPLER` selects; `None` if it is already on.
+pub fn install_tracer(builder: TracerProviderBuilder) -> Option<SdkTracerProvider> {
+    let sampler = HeadSampler(Config::default().sampler);
+    let provider = builder.with_sampler(sampler.clone()).build();
+    TRACER.set((provider.tracer("elacsym"), sampler)).ok()?;
+    Some(provider)
+}
 
 /// A span handle. The span ends when the last handle is dropped.
 #[derive(Debug, Clone, Default)]

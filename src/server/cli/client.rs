@@ -9,11 +9,11 @@ use clap::Args;
 use futures::Stream;
 use serde_json::Value;
 
-use super::{SettingsArgs, engine, preflight, wire};
+use super::{SettingsArgs, wire};
 use crate::access::Keyring;
+use crate::db::{self, Node};
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::http::{App, Router, local, router};
-use crate::namespace::Engine;
 use crate::store;
 
 /// A streaming request body.
@@ -71,7 +71,7 @@ pub(super) enum Client {
     },
     Bucket {
         router: Router,
-        engine: Engine,
+        node: Node,
     },
 }
 
@@ -79,7 +79,7 @@ impl Client {
     /// Errors: `InvalidRequest` for invalid settings; `Unavailable` if the store is unreachable.
     async fn open(target: &TargetArgs) -> Result<Self> {
         if !target.settings.are_given() {
-            store::open::provide_tls();
+            store::cloud::provide_tls();
             let http = reqwest::Client::builder();
             // A server under backpressure may stop reading for a while.
             #[cfg(target_os = "linux")]
@@ -94,25 +94,23 @@ impl Client {
             });
         }
         let settings = target.settings.load(&[])?;
-        let mut parts = wire::parts(&settings).await?;
-        preflight::check(&mut parts, &settings.storage).await?;
-        let world = engine::world(&settings, &parts)?;
-        let engine = Engine::new(world.clone(), engine::options(&settings));
+        let parts = db::Parts::open(&settings).await?;
+        let node = Node::without_disk_cache(&settings, &parts)?;
         let app = App {
             // Direct access to the bucket needs no API key.
             keyring: Arc::new(Keyring::new(Vec::new())),
-            ..engine::app(&engine, &settings, &parts, &world)
+            ..wire::app(&node, &settings)
         };
         Ok(Self::Bucket {
             router: router(app),
-            engine,
+            node,
         })
     }
 
     /// Shuts down the in-process engine, if any.
     async fn close(self) {
-        if let Self::Bucket { engine, .. } = self {
-            engine.finish().await;
+        if let Self::Bucket { node, .. } = self {
+            node.finish().await;
         }
     }
 

@@ -1,7 +1,8 @@
 //! `elacsym doctor`: validates the settings, runs the store's conformance checks and cleans up after crashes.
 
-use super::{preflight, wire};
+use super::wire;
 use crate::config::Settings;
+use crate::db::{Parts, preflight};
 use crate::error::Result;
 use crate::store;
 use crate::vector::kernel;
@@ -10,12 +11,12 @@ use crate::vector::kernel;
 pub(super) fn doctor(settings: &Settings) -> Result<()> {
     println!("settings: valid");
     wire::runtime()?.block_on(async {
-        let parts = wire::parts(settings).await?;
+        let parts = Parts::open_unchecked(settings).await?;
         println!("distance kernels: {}", kernel::selected());
         println!("store: {}", parts.location);
         preflight::check_file_system(&parts, &settings.storage)?;
-preflight::check_conformance(&parts).await?;
-        println!("store conformance: all checks passed");
+        preflight::check_conformance(&parts).await?;
+        println!("store laws: all kept");
         if let Some(swept) = store::open::sweep(&settings.storage.url).await? {
             println!(
                 "unfinished files of crashed writers: {} removed ({} bytes), {} younger than an hour kept",

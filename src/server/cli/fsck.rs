@@ -1,8 +1,8 @@
 //! `elacsym fsck`: checks the store and prints the findings and any repairs.
 
-use super::wire::Parts;
-use super::{engine, wire};
+use super::wire;
 use crate::config::Settings;
+use crate::db::{Node, Parts};
 use crate::error::{Error, Result};
 use crate::namespace::Engine;
 use crate::namespace::fsck::{self, CheckReport, Finding, QuarantineStatus, Repair};
@@ -28,7 +28,7 @@ pub(super) fn fsck(
     let name = namespace.map(NamespaceName::parse).transpose()?;
     wire::runtime()?.block_on(async {
         wire::must_exist(&settings.storage.url).await?;
-        let parts = wire::parts(settings).await?;
+        let parts = Parts::open_unchecked(settings).await?;
         let done = match (options.repair, options.sum) {
             (false, false) => {
                 let (bucket, clock, entropy) = (parts.bucket, parts.clock, parts.entropy);
@@ -57,21 +57,22 @@ async fn with_engine(
     name: Option<&NamespaceName>,
     options: FsckOptions,
 ) -> Result<CheckReport> {
-    let engine = Engine::new(engine::world(settings, &parts)?, engine::options(settings));
+    let node = Node::without_disk_cache(settings, &parts)?;
+    let engine = node.engine();
     let (bucket, clock, entropy) = (parts.bucket, parts.clock, parts.entropy);
     // Disable background flushes and merges.
     engine.drain();
     let done = match options.repair {
         true => {
             let accept_loss = options.accept_loss;
-            fsck::check_and_repair(&engine, name, accept_loss, &mut print, &mut print_repair).await
+            fsck::check_and_repair(engine, name, accept_loss, &mut print, &mut print_repair).await
         }
         false => fsck::check(bucket, clock, entropy, name, &mut print).await,
     };
     if done.is_ok() && options.sum {
-        print_sums(&engine, name).await?;
+        print_sums(engine, name).await?;
     }
-    engine.finish().await;
+    node.finish().await;
     done
 }
 

@@ -1,7 +1,8 @@
 //! `elacsym gc`: deletes unreferenced objects, or lists them in a dry run.
 
-use super::{engine, wire};
+use super::wire;
 use crate::config::Settings;
+use crate::db::{Node, Parts};
 use crate::error::{Code, Result};
 use crate::namespace::{Engine, GcReport, ReapReport};
 use crate::types::NamespaceName;
@@ -14,17 +15,18 @@ pub(super) fn gc(settings: &Settings, namespace: Option<&str>, dry_run: bool) ->
     let name = namespace.map(NamespaceName::parse).transpose()?;
     wire::runtime()?.block_on(async {
         wire::must_exist(&settings.storage.url).await?;
-        let parts = wire::parts(settings).await?;
-        let mut options = engine::options(settings);
+        let parts = Parts::open_unchecked(settings).await?;
+        let mut settings = settings.clone();
         // Disable background work.
-        options.compaction.enabled = false;
-        options.gc.enabled = false;
-        let engine = Engine::new(engine::world(settings, &parts)?, options);
+        settings.compaction.enabled = false;
+        settings.gc.enabled = false;
+        let node = Node::without_disk_cache(&settings, &parts)?;
+        let engine = node.engine();
         let done = match name {
-            Some(name) => collect(&engine, &name, dry_run, &mut GcReport::default()).await,
-            None => all(&engine, dry_run).await,
+            Some(name) => collect(engine, &name, dry_run, &mut GcReport::default()).await,
+            None => all(engine, dry_run).await,
         };
-        engine.finish().await;
+        node.finish().await;
         done
     })
 }

@@ -4,6 +4,7 @@ use serde_json::{Value as Json, json};
 
 use super::wire;
 use crate::config::Settings;
+use crate::db::Parts;
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::format::record::{self, Genesis, Hint, Marker, NameRecord, StoreRecord};
 use crate::format::segment::Footer;
@@ -18,7 +19,7 @@ pub(super) fn inspect(settings: &Settings, key: &str) -> Result<()> {
     wire::runtime()?.block_on(async {
         let url = &settings.storage.url;
         wire::must_exist(url).await?;
-        let parts = wire::parts(settings).await?;
+        let parts = Parts::open_unchecked(settings).await?;
         if key.is_empty() || key.ends_with('/') {
             for listed in parts.bucket.list(key, None, None).await? {
                 println!("{:>12}  {}", listed.size_bytes, listed.key);

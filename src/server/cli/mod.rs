@@ -5,7 +5,6 @@
 mod client;
 mod demo;
 mod doctor;
-mod engine;
 mod export;
 mod fsck;
 mod gc;
@@ -13,7 +12,6 @@ mod health;
 mod import;
 mod inspect;
 mod namespaces;
-mod preflight;
 mod serve;
 mod top;
 mod wire;

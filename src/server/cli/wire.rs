@@ -1,28 +1,17 @@
-//! Builds the parts that all commands share: the runtime, and the store with its layers.
+//! Builds the parts that commands need around an engine: the runtime and the state of the HTTP API.
 
 use std::sync::Arc;
 
-use crate::config::{AUTO, Secret, Settings};
+use crate::access::Keyring;
+use crate::config::Settings;
+use crate::db::Node;
 use crate::error::{Code, Error, ErrorKind, Result};
-use crate::runtime::{OsEntropy, SystemClock};
-use crate::store::hedge::HedgeLayer;
-use crate::store::instrument::{StoreMetrics, TelemetryLayer};
-use crate::store::retry::{RetryLayer, RetryPolicy};
-use crate::store::{Bucket, StoreKind, StoreOptions, count::CountingLayer, open};
-use crate::telemetry::Metrics;
-use crate::types::{Clock, Entropy};
-use crate::vector::kernel;
+use crate::http::App;
+use crate::runtime::MemoryBudget;
+use crate::store::open;
 
-/// The parts below the engine.
-#[derive(Debug, Clone)]
-pub(super) struct Parts {
-    pub(super) bucket: Arc<dyn Bucket>,
-    /// The bucket's URL and endpoint.
-    pub(super) location: String,
-    pub(super) clock: Arc<dyn Clock>,
-    pub(super) entropy: Arc<dyn Entropy>,
-    pub(super) metrics: Arc<Metrics>,
-}
+/// Maximum wait for memory to hold a request body.
+const BODY_WAIT_MS: u64 = 2_000;
 
 /// Builds the runtime for all commands.
 pub(super) fn runtime() -> Result<tokio::runtime::Runtime> {
@@ -32,62 +21,22 @@ pub(super) fn runtime() -> Result<tokio::runtime::Runtime> {
         .map_err(|error| Error::internal("cannot start the async runtime").with_source(error))
 }
 
-/// Opens the store. From the inside out: backend, metrics, hedging, retries, per-request counts.
-pub(super) async fn parts(settings: &Settings) -> Result<Parts> {
-    if settings.compute.instructions != AUTO {
-        kernel::choose(&settings.compute.instructions)
-            .map_err(|error| error.within("`compute.instructions`"))?;
-    }
-    let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
-    let entropy: Arc<dyn Entropy> = Arc::new(OsEntropy);
-    let metrics = Arc::new(Metrics::new()?);
-    let storage = &settings.storage;
-    let options = options(settings);
-    let backend = open(&storage.url, &options).await?;
-    let location = open::location(backend.url(), &options);
-    let store_metrics = StoreMetrics::register(metrics.registry())?;
-    let seen = Arc::new(TelemetryLayer::new(
-        backend,
-        store_metrics,
-        Arc::clone(&clock),
-    ));
-    let policy = RetryPolicy {
-        tries_max: storage.retry_max_tries,
-        total_ms_max: storage.retry_budget_ms,
-        ..RetryPolicy::default()
-    };
-    let seen: Arc<dyn Bucket> = match seen.kind() {
-        StoreKind::Http => Arc::new(HedgeLayer::new(seen, Arc::clone(&clock))),
-        StoreKind::Local | StoreKind::Memory => seen,
-    };
-    let retrying = RetryLayer::new(seen, policy, Arc::clone(&clock), Arc::clone(&entropy));
-    Ok(Parts {
-        bucket: Arc::new(CountingLayer::new(Arc::new(retrying))),
-        location,
-        clock,
-        entropy,
-        metrics,
-    })
-}
-
-fn options(settings: &Settings) -> StoreOptions {
-    let storage = &settings.storage;
-    StoreOptions {
-        endpoint: storage.endpoint.clone(),
-        region: storage.region.clone(),
-        access_key_id: storage.access_key_id.clone(),
-        secret_access_key: storage
-            .secret_access_key
-            .as_ref()
-            .map(Secret::expose)
-            .map(str::to_owned),
-        allow_http: storage.allow_http,
-        request_timeout_ms: storage.request_timeout_ms,
-        // `RetryLayer` handles retries instead, so that the metrics see each attempt.
-        retries_max: 0,
-        environment: settings.environment.clone(),
-        instance_metadata: storage.instance_metadata,
-        ..StoreOptions::default()
+/// Builds the state of the HTTP API.
+pub(super) fn app(node: &Node, settings: &Settings) -> App {
+    let world = node.world();
+    App {
+        engine: node.engine().clone(),
+        keyring: Arc::new(Keyring::new(settings.auth.key_digests.clone())),
+        metrics: Arc::clone(&world.metrics),
+        budget: MemoryBudget::new(
+            "request bodies",
+            settings.server.max_inflight_body_bytes,
+            BODY_WAIT_MS,
+        ),
+        compute: Arc::clone(&world.compute),
+        settings: Arc::new(settings.server.clone()),
+        clock: Arc::clone(&world.clock),
+        entropy: Arc::clone(&world.entropy),
     }
 }
 

@@ -45,6 +45,9 @@ pub trait Disk: fmt::Debug + Send + Sync {
 
     /// Queues a best-effort write. Never blocks.
     fn put(&self, key: PartKey, part: StoredPart);
+
+    /// Waits until all queued writes have completed or failed.
+    async fn written(&self) {}
 }
 
 impl StoredPart {

@@ -77,17 +77,6 @@ impl CacheFolder {
         })
     }
 
-    /// Waits until all queued writes have completed or failed.
-    pub async fn written(&self) {
-        for partition in [&self.sources, &self.small, &self.others] {
-            // foyer 0.22 panics here if its files could not grow on a full disk. That must not bring down the server.
-            let written = AssertUnwindSafe(async { partition.storage().wait().await });
-            if written.catch_unwind().await.is_err() {
-                tracing::warn!(folder = %self.path.display(), "pending disk cache writes did not complete");
-            }
-        }
-    }
-
     /// Returns the partition that may contain a part.
     fn holder(&self, key: &PartKey) -> Option<&Partition> {
         let partitions = [&self.sources, &self.small, &self.others];
@@ -167,6 +156,16 @@ impl Disk for CacheFolder {
             _ => &self.others,
         };
         drop(partition.storage_writer(key).insert(part));
+    }
+
+    async fn written(&self) {
+        for partition in [&self.sources, &self.small, &self.others] {
+            // foyer 0.22 panics here if its files could not grow on a full disk. That must not bring down the server.
+            let written = AssertUnwindSafe(async { partition.storage().wait().await });
+            if written.catch_unwind().await.is_err() {
+                tracing::warn!(folder = %self.path.display(), "pending disk cache writes did not complete");
+            }
+        }
     }
 }
 

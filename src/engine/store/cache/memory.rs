@@ -3,7 +3,7 @@
 use std::fmt;
 
 use bytes::Bytes;
-use foyer::{Cache, CacheBuilder, S3FifoConfig};
+use foyer_memory::{Cache, CacheBuilder, S3FifoConfig};
 use parking_lot::Mutex;
 
 use super::PartKey;

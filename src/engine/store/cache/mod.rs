@@ -29,6 +29,7 @@ mod disk;
 mod evict;
 mod fetch;
 mod flight;
+#[cfg(feature = "disk-cache")]
 mod folder;
 mod memory;
 mod pieces;
@@ -46,6 +47,7 @@ use memory::MemoryTier;
 
 pub use decoded::Shortcuts;
 pub use disk::{Disk, StoredPart};
+#[cfg(feature = "disk-cache")]
 pub use folder::CacheFolder;
 pub use share::{Purpose, ScanShare};
 

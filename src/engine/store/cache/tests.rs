@@ -17,6 +17,7 @@ use crate::store::object::ObjectBucket;
 use crate::telemetry::Metrics;
 use crate::types::limits;
 
+#[cfg(feature = "disk-cache")]
 mod disk;
 
 const BLOCK: u64 = 64 << 10;

@@ -14,7 +14,9 @@ mod faults;
 mod hedging;
 mod laws;
 mod local;
+#[cfg(feature = "cloud")]
 mod opening;
+#[cfg(feature = "cloud")]
 mod providers;
 mod resolving;
 

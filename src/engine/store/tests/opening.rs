@@ -2,7 +2,7 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
 use std::sync::Arc;
 
-use super::super::transport::parse_date;
+use super::super::cloud::transport::parse_date;
 use super::super::{Bucket, CreateOutcome, GetOutcome, StoreError, StoreKind, StoreOptions, open};
 use super::{body, create, text};
 use crate::error::ErrorKind;

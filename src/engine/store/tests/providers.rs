@@ -4,10 +4,11 @@ use async_trait::async_trait;
 use object_store::client::{HttpConnector, HttpRequestBody};
 use object_store::{ClientOptions, CredentialProvider};
 
-use super::super::StoreOptions;
-use super::super::clients::{CredentialConnector, fetch_credentials};
-use super::super::open::{location, provide_tls};
-use super::super::provider::{ClientConfig, Provider};
+use super::super::cloud::clients::{CredentialConnector, fetch_credentials};
+use super::super::cloud::config::ClientConfig;
+use super::super::cloud::provide_tls;
+use super::super::open::location;
+use super::super::{Provider, StoreOptions};
 use super::opening::{keyed, serve};
 
 fn with(variables: &[(&str, &str)], options: StoreOptions) -> StoreOptions {

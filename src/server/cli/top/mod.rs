@@ -38,7 +38,7 @@ pub(super) struct TopArgs {
 
 /// Displays metrics until interrupted. Errors: `Unavailable` if the first scrape fails; later failures are shown on screen.
 pub(super) fn top(args: &TopArgs) -> Result<()> {
-    store::open::provide_tls();
+    store::cloud::provide_tls();
     let client = reqwest::Client::builder().timeout(TIMEOUT).build();
     let client = client
         .map_err(|error| Error::internal("cannot create an HTTP client").with_source(error))?;

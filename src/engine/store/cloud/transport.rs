@@ -1,6 +1,5 @@
 //! The HTTP transport under `object_store`: size-based timeouts, error codes, `Retry-After`, and the store's clock.
 
-use std::cell::Cell;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -14,6 +13,7 @@ use object_store::client::{
 use tower_http::timeout::TimeoutBody;
 
 use crate::runtime::clock::within_ms;
+use crate::store::exchange::{EXCHANGE, Exchange};
 use crate::telemetry::Span;
 use crate::types::Timestamp;
 
@@ -24,36 +24,7 @@ const ERROR_BYTES_MAX: usize = 64 << 10;
 /// Backoff after a write gets 429 without `Retry-After`: Google Cloud Storage and R2 allow one write per key per second.
 const KEY_INTERVAL_MS: u64 = 1_000;
 
-tokio::task_local! {
-    static EXCHANGE: Cell<Exchange>;
-}
-
-/// Details of a request's last attempt, which `object_store` errors omit.
-#[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Exchange {
-    /// Whether the store may have seen the request; false without credentials or a connection.
-    pub(super) sent: bool,
-    pub(super) status: Option<u16>,
-    /// Whether the store definitely rejected the request, so that a retry would fail too.
-    pub(super) is_refusal: bool,
-    /// Whether a range starts at or past the end of the object.
-    pub(super) is_past_end: bool,
-    /// The `Date` of the reply, to the second.
-    pub(super) date: Option<Timestamp>,
-    /// The retry delay requested by the store.
-    pub(super) retry_after_ms: Option<u64>,
-}
-
 impl Exchange {
-    /// Runs an `object_store` call and returns its result with its last exchange.
-    pub(super) async fn of<T>(call: impl Future<Output = T> + Send) -> (T, Self) {
-        EXCHANGE
-            .scope(Cell::default(), async {
-                (call.await, EXCHANGE.with(Cell::get))
-            })
-            .await
-    }
-
     /// Describes a reply; `code` is the store's error code.
     fn answered(method: &Method, status: u16, headers: &HeaderMap, code: &str) -> Self {
         let date = text(headers, header::DATE.as_str()).and_then(parse_date);
@@ -89,7 +60,7 @@ impl Exchange {
 }
 
 /// Parses an HTTP date (`Tue, 15 Nov 1994 08:12:31 GMT`).
-pub(super) fn parse_date(text: &str) -> Option<Timestamp> {
+pub(crate) fn parse_date(text: &str) -> Option<Timestamp> {
     let time = chrono::DateTime::parse_from_rfc2822(text).ok()?;
     Some(Timestamp(time.timestamp_millis()))
 }
@@ -106,9 +77,9 @@ fn error_code<'a>(headers: &'a HeaderMap, page: &'a str) -> Option<&'a str> {
 
 /// The connector for requests to the store.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct StoreConnector {
+pub(crate) struct StoreConnector {
     /// Timeout for the start of a response, and for each later chunk.
-    pub(super) timeout_ms: u64,
+    pub(crate) timeout_ms: u64,
 }
 
 impl HttpConnector for StoreConnector {

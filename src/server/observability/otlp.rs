@@ -6,19 +6,17 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use opentelemetry::KeyValue;
-use opentelemetry::trace::TracerProvider;
 use opentelemetry_otlp::tonic_types::transport::ClientTlsConfig;
 use opentelemetry_otlp::{Protocol, WithExportConfig, WithTonicConfig};
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::error::OTelSdkResult;
 use opentelemetry_sdk::resource::{EnvResourceDetector, TelemetryResourceDetector};
-use opentelemetry_sdk::trace::{Config, SdkTracerProvider, SpanData, SpanExporter};
+use opentelemetry_sdk::trace::{SdkTracerProvider, SpanData, SpanExporter};
 use tokio::runtime::Handle;
 
-use super::metrics::TraceMetrics;
-use super::sampler::HeadSampler;
-use super::trace::TRACER;
 use crate::config::Environment;
+use crate::telemetry::install_tracer;
+use crate::telemetry::metrics::TraceMetrics;
 
 /// Timeout for flushing spans at shutdown.
 const SHUTDOWN: Duration = Duration::from_secs(2);
@@ -50,14 +48,10 @@ impl Export {
             metrics: metrics.clone(),
             is_failing: AtomicBool::new(false),
         };
-        let sampler = HeadSampler(Config::default().sampler);
-        let provider = SdkTracerProvider::builder()
+        let builder = SdkTracerProvider::builder()
             .with_resource(resource(environment))
-            .with_sampler(sampler.clone())
-            .with_batch_exporter(exporter)
-            .build();
-        TRACER.set((provider.tracer("elacsym"), sampler)).ok()?;
-        Some(Self(provider))
+            .with_batch_exporter(exporter);
+        install_tracer(builder).map(Self)
     }
 }
 

@@ -10,6 +10,7 @@ use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::layer::{Context, SubscriberExt};
 use tracing_subscriber::{EnvFilter, Layer};
 
+use super::targets;
 use crate::config::{LogFormat, LogSettings};
 use crate::error::{Code, Error, ErrorKind, Result};
 
@@ -90,7 +91,7 @@ fn parse_rust_log(filter: &str) -> std::result::Result<EnvFilter, String> {
     if let Some((level, word)) = nearly.filter(|(_, word)| !LEVELS.contains(&word.as_str())) {
         return Err(format!("`{word}`: expected `{level}`?"));
     }
-    let parsed = EnvFilter::builder().parse(silence_foyer(filter));
+    let parsed = EnvFilter::builder().parse(silence_foyer(&targets::expand(filter)));
     parsed.map_err(|error| format!("`{filter}`: {error}"))
 }
 
@@ -109,7 +110,7 @@ fn parse_filter(level: &str) -> Result<EnvFilter> {
         return Err(refuse());
     }
     EnvFilter::builder()
-        .parse(silence_foyer(level))
+        .parse(silence_foyer(&targets::expand(level)))
         .map_err(|error| refuse().with_source(error))
 }
 
@@ -248,6 +249,43 @@ mod tests {
         }
         let reason = parse_rust_log("warm").expect_err("a typing error");
         assert_eq!(reason, "`warm`: expected `warn`?");
+    }
+
+    #[test]
+    fn elacsym_targets_select_the_modules_of_the_engine() {
+        let log = || {
+            tracing::debug!(target: "elacsym_engine::wal::append", "wal");
+            tracing::debug!(target: "elacsym_engine::maintain::flush", "flush");
+            tracing::debug!(target: "elacsym_engine::write::commit", "commit");
+            tracing::debug!(target: "elacsym::http::observe", "http");
+        };
+        for (filter, expected) in [
+            ("info,elacsym::wal=debug", "wal"),
+            ("elacsym::namespace=debug", "flush commit"),
+            ("elacsym::namespace::flush=debug", "flush"),
+            ("elacsym::namespace::write::commit=debug", "commit"),
+            ("elacsym::http=debug", "http"),
+            ("elacsym=debug,elacsym::namespace=off", "wal http"),
+            (
+                "elacsym_engine::write=off,elacsym::namespace=debug",
+                "flush",
+            ),
+        ] {
+            let rust_log = LogSettings {
+                rust_log: Some(filter.to_owned()),
+                ..LogSettings::default()
+            };
+            for text in [
+                logged_of(filter, LogFormat::Text, log),
+                logged_by(&rust_log, log),
+            ] {
+                let messages: Vec<_> = text
+                    .lines()
+                    .filter_map(|line| line.rsplit(' ').next())
+                    .collect();
+                assert_eq!(messages.join(" "), expected, "{filter}");
+            }
+        }
     }
 
     #[test]

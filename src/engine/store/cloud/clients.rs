@@ -14,10 +14,11 @@ use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::list::PaginatedListStore;
 use object_store::{BackoffConfig, ClientOptions, CredentialProvider, ObjectStore, RetryConfig};
 
-use super::StoreOptions;
-use super::provider::{ClientConfig, Provider};
+use super::config::ClientConfig;
 use super::transport::StoreConnector;
 use crate::error::{Code, Error, ErrorKind, Result};
+use crate::store::error::innermost;
+use crate::store::{Provider, StoreOptions};
 
 /// Retries per credential request. A commit is never retried, so one failed refresh must not fail it.
 const CREDENTIAL_RETRIES: usize = 2;
@@ -30,18 +31,18 @@ const METADATA_HEADERS: [&str; 3] = [
 ];
 
 /// The clients of one store.
-pub(super) struct Clients {
+pub(crate) struct Clients {
     /// Never retries.
-    pub(super) once: Arc<dyn ObjectStore>,
+    pub(crate) once: Arc<dyn ObjectStore>,
     /// Retries idempotent requests.
-    pub(super) retrying: Arc<dyn ObjectStore>,
+    pub(crate) retrying: Arc<dyn ObjectStore>,
     /// Lists by plain string prefix.
-    pub(super) pages: Arc<dyn PaginatedListStore>,
+    pub(crate) pages: Arc<dyn PaginatedListStore>,
 }
 
 impl Clients {
     /// Builds the clients and fetches their credentials. Errors: `invalid_store_url`, `no_credentials`.
-    pub(super) async fn connect(config: &ClientConfig, options: &StoreOptions) -> Result<Self> {
+    pub(crate) async fn connect(config: &ClientConfig, options: &StoreOptions) -> Result<Self> {
         let provider = config.provider;
         let invalid = |error| invalid_settings(provider, &error);
         let is_disabled =
@@ -94,7 +95,7 @@ impl Clients {
 }
 
 /// Fetches credentials once, so that missing credentials are reported clearly at startup.
-pub(super) async fn fetch_credentials<C>(
+pub(crate) async fn fetch_credentials<C>(
     provider: Provider,
     source: &dyn CredentialProvider<Credential = C>,
 ) -> Result<()> {
@@ -107,13 +108,6 @@ pub(super) async fn fetch_credentials<C>(
         );
         Error::new(ErrorKind::Unavailable, Code::NoCredentials, message)
     })
-}
-
-/// The root cause of an error.
-pub(super) fn innermost<'a>(
-    error: &'a (dyn std::error::Error + 'static),
-) -> &'a (dyn std::error::Error + 'static) {
-    error.source().map_or(error, innermost)
 }
 
 /// Describes a builder error without its message, which may contain a secret.
@@ -143,8 +137,8 @@ fn retries(most: usize) -> RetryConfig {
 
 /// The connector for credential requests.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct CredentialConnector {
-    pub(super) instance_metadata: bool,
+pub(crate) struct CredentialConnector {
+    pub(crate) instance_metadata: bool,
 }
 
 impl HttpConnector for CredentialConnector {

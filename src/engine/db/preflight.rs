@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use uuid::Uuid;
 
-use super::wire::Parts;
+use super::parts::Parts;
 use crate::config::StorageSettings;
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::format::path;
@@ -92,7 +92,7 @@ pub(super) async fn check(parts: &mut Parts, storage: &StorageSettings) -> Resul
 }
 
 /// Refuses a directory on a network file system, unless the settings allow it.
-pub(super) fn check_file_system(parts: &Parts, storage: &StorageSettings) -> Result<()> {
+pub fn check_file_system(parts: &Parts, storage: &StorageSettings) -> Result<()> {
     let directory = parts
         .bucket
         .url()
@@ -111,7 +111,7 @@ pub(super) fn check_file_system(parts: &Parts, storage: &StorageSettings) -> Res
 }
 
 /// Runs all conformance checks. Errors: `Unavailable` naming the store and the failed first write or check.
-pub(super) async fn check_conformance(parts: &Parts) -> Result<()> {
+pub async fn check_conformance(parts: &Parts) -> Result<()> {
     let (bucket, entropy) = (&*parts.bucket, &*parts.entropy);
     write(parts, || async {
         probe(

@@ -1,0 +1,69 @@
+//! Attribute declarations.
+
+use crate::types::document::AttributeSpec;
+use crate::types::{AttributeType, FullTextChange, Language, ScalarType, VectorElement};
+
+/// The type and indexes of an attribute, for [`Write::declare`](super::Write::declare). Omitted options stay as they are.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[must_use]
+pub struct Attribute(pub(super) AttributeSpec);
+
+impl Attribute {
+    /// An attribute of any type.
+    pub fn new(kind: AttributeType) -> Self {
+        Self(AttributeSpec {
+            sparse_knn: kind == AttributeType::Sparse,
+            ..AttributeSpec::plain(kind)
+        })
+    }
+
+    /// A single value.
+    pub fn scalar(kind: ScalarType) -> Self {
+        Self::new(AttributeType::Scalar(kind))
+    }
+
+    /// A list of values.
+    pub fn list(element: ScalarType) -> Self {
+        Self::new(AttributeType::Array(element))
+    }
+
+    /// A vector of `f32`.
+    pub fn vector(dims: u32) -> Self {
+        Self::new(AttributeType::Vector {
+            dims,
+            element: VectorElement::F32,
+        })
+    }
+
+    /// A string with a full-text index.
+    pub fn text() -> Self {
+        Self::scalar(ScalarType::String).full_text(FullTextChange::default())
+    }
+
+    /// A string with a full-text index of word stems, so that "boats" finds "boat".
+    pub fn stemmed_text(language: Language) -> Self {
+        Self::text().full_text(FullTextChange {
+            language: Some(language),
+            stemming: Some(true),
+            ..FullTextChange::default()
+        })
+    }
+
+    /// Enables full-text search on a string or a list of strings.
+    pub fn full_text(mut self, options: FullTextChange) -> Self {
+        self.0.full_text = Some(Some(options));
+        self
+    }
+
+    /// Enables [`Filter::regex`](super::Filter::regex).
+    pub fn regex(mut self) -> Self {
+        self.0.regex = Some(true);
+        self
+    }
+
+    /// Sets whether comparisons and orders may use the attribute. On by default, except with full-text search or `regex`.
+    pub fn filterable(mut self, filterable: bool) -> Self {
+        self.0.filterable = Some(filterable);
+        self
+    }
+}

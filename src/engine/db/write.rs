@@ -1,0 +1,208 @@
+//! The builder of writes.
+
+use std::sync::Arc;
+
+use super::document::{document_bytes, entries_bytes, value_bytes};
+use super::{Attribute, Document, Filter, Literal};
+use crate::error::{Error, Fact, Result};
+use crate::types::condition::Condition;
+use crate::types::document::{DeleteByFilter, PatchByFilter, RawValue, WriteBatch};
+use crate::types::{AttributeType, DistanceMetric, IdKind, limits};
+
+/// The attributes that a patch sets.
+type Patch = Vec<(Arc<str>, RawValue)>;
+
+/// An atomic change to a namespace, of at most 256 MiB. Each id may occur once.
+///
+/// The schema applies first, then the delete by filter, the patch by filter, and the operations by id.
+#[derive(Debug, Clone, Default)]
+#[must_use]
+pub struct Write {
+    batch: WriteBatch,
+    delete_by_filter: Option<Filter>,
+    patches_by_filter: Vec<(Filter, Patch)>,
+    condition: Option<Filter>,
+}
+
+impl Write {
+    /// Starts an empty write.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Inserts documents, or replaces them in full.
+    pub fn upsert(mut self, documents: impl IntoIterator<Item: Into<Document>>) -> Self {
+        self.batch.has_upserts = true;
+        let documents = documents.into_iter().map(|document| document.into().0);
+        self.batch.upserts.extend(documents);
+        self
+    }
+
+    /// Sets attributes other than vectors on existing documents. Unknown ids are ignored.
+    pub fn patch(mut self, patches: impl IntoIterator<Item: Into<Document>>) -> Self {
+        self.batch.has_patches = true;
+        let patches = patches.into_iter().map(|patch| patch.into().0);
+        self.batch.patches.extend(patches);
+        self
+    }
+
+    /// Deletes documents by id.
+    pub fn delete(mut self, ids: impl IntoIterator<Item: Into<Literal>>) -> Self {
+        self.batch.has_deletes = true;
+        let ids = ids.into_iter().map(|id| id.into().0);
+        self.batch.deletes.extend(ids);
+        self
+    }
+
+    /// Deletes all documents that match.
+    pub fn delete_by_filter(mut self, filter: Filter) -> Self {
+        self.delete_by_filter = self
+            .delete_by_filter
+            .into_iter()
+            .chain([filter])
+            .reduce(Filter::or);
+        self
+    }
+
+    /// Sets attributes on all documents that match. At most once per write.
+    pub fn patch_by_filter<'a>(
+        mut self,
+        filter: Filter,
+        attributes: impl IntoIterator<Item = (&'a str, impl Into<Literal>)>,
+    ) -> Self {
+        let patch = attributes
+            .into_iter()
+            .map(|(name, value)| (name.into(), value.into().0));
+        self.patches_by_filter.push((filter, patch.collect()));
+        self
+    }
+
+    /// Skips each operation by id unless the stored document matches. An upsert of a new id always applies.
+    pub fn only_if(mut self, condition: Filter) -> Self {
+        self.condition = self
+            .condition
+            .into_iter()
+            .chain([condition])
+            .reduce(Filter::and);
+        self
+    }
+
+    /// Creates the namespace if it is missing, even without documents.
+    pub fn create_namespace(mut self, ids: IdKind) -> Self {
+        self.batch.create_namespace = Some(true);
+        self.batch.schema.get_or_insert_default().id_kind = Some(ids);
+        self
+    }
+
+    /// Declares an attribute instead of inferring it, or changes its indexes.
+    pub fn declare(mut self, name: &str, attribute: Attribute) -> Self {
+        let schema = self.batch.schema.get_or_insert_default();
+        schema.attributes.insert(name.to_owned(), attribute.0);
+        self
+    }
+
+    /// Sets the distance metric. The first write with vectors fixes it, by default to cosine distance.
+    pub fn metric(mut self, metric: DistanceMetric) -> Self {
+        self.batch.distance_metric = Some(metric);
+        self
+    }
+
+    /// Lists the affected ids in the outcome.
+    pub fn return_ids(mut self) -> Self {
+        self.batch.return_affected_ids = true;
+        self
+    }
+
+    pub(super) fn into_batch(self) -> Result<WriteBatch> {
+        let mut batch = self.batch;
+        batch.default_metric = Some(DistanceMetric::Cosine);
+        if let Some(filter) = self.delete_by_filter {
+            batch.delete_by_filter = Some(DeleteByFilter {
+                filter: filter.into_tree()?,
+                allow_partial: false,
+            });
+        }
+        for (filter, attributes) in self.patches_by_filter {
+            let patch = PatchByFilter {
+                filter: filter.into_tree()?,
+                attributes,
+                allow_partial: false,
+            };
+            if batch.patch_by_filter.replace(patch).is_some() {
+                return Err(Error::invalid("a write has at most one `patch_by_filter`"));
+            }
+        }
+        if let Some(condition) = self.condition {
+            if !(batch.has_upserts || batch.has_patches || batch.has_deletes) {
+                return Err(Error::invalid(
+                    "`only_if` needs `upsert`, `patch` or `delete`",
+                ));
+            }
+            let condition = Condition::from(condition.into_tree()?);
+            batch.upsert_condition = batch.has_upserts.then(|| condition.clone());
+            batch.patch_condition = batch.has_patches.then(|| condition.clone());
+            batch.delete_condition = batch.has_deletes.then_some(condition);
+        }
+        check_ids(&batch)?;
+        check_dimensions(&batch)?;
+        batch.bytes = checked_bytes(&batch)?;
+        Ok(batch)
+    }
+}
+
+impl<I: IntoIterator<Item: Into<Document>>> From<I> for Write {
+    /// Upserts the documents.
+    fn from(documents: I) -> Self {
+        Self::new().upsert(documents)
+    }
+}
+
+fn check_ids(batch: &WriteBatch) -> Result<()> {
+    for (operation, documents) in [("upsert", &batch.upserts), ("patch", &batch.patches)] {
+        if let Some(row) = documents
+            .iter()
+            .position(|document| document.id == RawValue::Null)
+        {
+            let message = format!("{operation} row {row}: expected an object with an `id`");
+            return Err(Error::invalid(message).with_fact(Fact::Row(row)));
+        }
+    }
+    Ok(())
+}
+
+/// Rejects vector types that could be stored in a schema but not read back.
+fn check_dimensions(batch: &WriteBatch) -> Result<()> {
+    let most = limits::VECTOR_DIMS_MAX;
+    for (name, attribute) in batch.schema.iter().flat_map(|schema| &schema.attributes) {
+        if let AttributeType::Vector { dims, .. } = attribute.kind
+            && !(1..=most).contains(&(dims as usize))
+        {
+            return Err(Error::invalid(format!(
+                "attribute `{name}`: expected 1 to {most} dimensions, found {dims}"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Estimates the size of a write, which must fit one log slot.
+fn checked_bytes(batch: &WriteBatch) -> Result<usize> {
+    let documents = batch
+        .upserts
+        .iter()
+        .chain(&batch.patches)
+        .map(document_bytes);
+    let ids = batch.deletes.iter().map(value_bytes);
+    let patch = batch
+        .patch_by_filter
+        .iter()
+        .map(|patch| entries_bytes(&patch.attributes));
+    let bytes = documents.chain(ids).chain(patch).sum();
+    let most = limits::REQUEST_BODY_BYTES_MAX;
+    if bytes > most {
+        return Err(Error::invalid(format!(
+            "a write has at most {most} bytes, found {bytes}: split it, or use `load`"
+        )));
+    }
+    Ok(bytes)
+}
