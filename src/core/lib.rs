@@ -1,6 +1,6 @@
 //! The core of Elacsym: types, file formats, indexes, query evaluation and the commit protocol, without IO, clocks or randomness.
 //!
-//! Programs that embed Elacsym depend on `elacsym-engine`. The protocol is in `lsm/state.rs`, `lsm/append.rs` and `lsm/advance.rs`.
+//! Programs that embed Elacsym depend on `elacsym-engine`. The protocol is in `lsm/apply.rs`, `lsm/append.rs` and `lsm/advance.rs`.
 
 pub mod error;
 pub mod filter;

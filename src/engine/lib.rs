@@ -1,8 +1,11 @@
 //! The Elacsym search engine as a library.
+//!
+#![doc = include_str!("../../docs/embedding.md")]
 
 pub mod background;
 mod catalog;
 pub mod config;
+pub mod db;
 pub mod engine;
 mod maintain;
 pub mod manifest;
@@ -15,5 +18,13 @@ pub mod store;
 pub mod telemetry;
 pub mod wal;
 mod write;
+
+pub use db::{
+    Attribute, Document, Elacsym, Filter, Hit, Literal, Namespace, Options, Query, Write, asc,
+    bm25, desc, hybrid, nearest, order_by,
+};
+pub use error::{Code, Error, ErrorKind, Result};
+pub use query::request::Consistency;
+pub use types::{DistanceMetric, DocId, IdKind, Language, ScalarType, Value};
 
 pub use elacsym_core::{error, filter, format, index, lsm, query, rows, text, types, vector};

@@ -8,6 +8,6 @@ pub mod observability;
 
 #[doc(hidden)]
 pub use elacsym_engine::{
-    background, config, db, error, filter, format, index, lsm, manifest, namespace, query, rows,
+    background, config, db, engine, error, filter, format, index, lsm, manifest, query, rows,
     runtime, segment, store, telemetry, text, types, vector, wal,
 };

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use axum::Router;
-use elacsym::namespace::{Engine, EngineOptions, World};
+use elacsym::engine::{Engine, EngineOptions, World};
 use elacsym::runtime::{ComputePool, SeededEntropy, SystemClock};
 use elacsym::store::Bucket;
 use elacsym::store::cache::{CacheFolder, Disk};

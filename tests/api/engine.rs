@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use elacsym::namespace::{Engine, EngineOptions, World};
+use elacsym::engine::{Engine, EngineOptions, World};
 use elacsym::runtime::{ComputePool, SeededEntropy, SystemClock};
 use elacsym::store::Bucket;
 use elacsym::store::count::CountingLayer;

@@ -30,11 +30,19 @@ const LAYERS: &[(&str, &str)] = &[
     // Storage
     ("STORAGE",          "CORE IO"),
     // Engine
-    ("namespace access", "CORE IO STORAGE"),
-    ("background",       "CORE IO STORAGE namespace"),
+    ("namespace",        "CORE IO STORAGE"),
+    ("read maintain",    "CORE IO STORAGE namespace"),
+    ("write",            "CORE IO namespace read maintain"),
+    ("catalog",          "CORE IO STORAGE namespace maintain"),
+    ("repair",           "CORE IO STORAGE namespace maintain catalog"),
+    ("engine",           "CORE IO namespace read maintain write catalog repair"),
+    ("background",       "CORE IO engine"),
+    ("db",               "CORE IO engine background"),
     // Server. `http` needs `runtime` for the memory permits of request bodies, and `text` for highlights.
+    ("access",           "BASE config"),
+    ("observability",    "BASE config telemetry"),
     ("http",             "BASE ENGINE config telemetry runtime text filter query files access"),
-    ("cli",              "CORE IO STORAGE ENGINE files access http"),
+    ("cli",              "CORE IO STORAGE ENGINE files access observability http"),
 ];
 
 /// Abbreviations for sets of modules in [`LAYERS`].
@@ -44,7 +52,7 @@ const GROUPS: &[(&str, &str)] = &[
     ("CORE",    "BASE rows vector text filter index lsm query format"),
     ("IO",      "config telemetry runtime store"),
     ("STORAGE", "wal manifest segment"),
-    ("ENGINE",  "namespace background"),
+    ("ENGINE",  "engine background db"),
 ];
 
 /// The modules in a list of modules and groups.

@@ -5,7 +5,7 @@
 //! callers fetch the requested byte ranges and pass them in ([`Pages`]).
 //!
 //! Must not know: IO, caches, which rows are deleted. Read `attribute.rs` first, then `select.rs`. Format:
-//! `docs/format/attributes.md`. Rationale: `docs/decisions/0005-attributes-have-sections-of-their-own.md`.
+//! `docs/format/attributes.md`. Rationale: `docs/decisions/0005-attribute-indexes-use-a-custom-format.md`.
 #![deny(clippy::unwrap_used, clippy::indexing_slicing)]
 
 mod attribute;

@@ -17,7 +17,7 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::Mutex as AsyncMutex;
 
 use crate::error::{Code, Error, Result};
-use crate::namespace::{Namespace, Shared};
+use crate::namespace::{Namespace, NodeState};
 use crate::types::NamespaceName;
 
 pub use self::name::NamespacePage;
@@ -30,7 +30,7 @@ pub(crate) const TRIES_MAX: u32 = 4;
 /// The names of a store, and the namespaces that this node has open.
 #[derive(Debug)]
 pub(crate) struct Catalog {
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) shared: Arc<NodeState>,
     open: RwLock<BTreeMap<NamespaceName, Arc<Namespace>>>,
     /// Locks that serialize opens and creates. Keyed by name rather than hash, so that a hung open blocks no other
     /// namespace. The next open prunes unused entries.
@@ -59,7 +59,7 @@ impl<T> Attempt<T> {
 }
 
 impl Catalog {
-    pub(crate) fn new(shared: Arc<Shared>) -> Self {
+    pub(crate) fn new(shared: Arc<NodeState>) -> Self {
         Self {
             shared,
             open: RwLock::default(),

@@ -19,7 +19,7 @@ use crate::format::{manifest as codec, path};
 use crate::lsm::state::Lifecycle;
 use crate::lsm::{Entry, State};
 use crate::maintain;
-use crate::namespace::{Namespace, Shared, is_purge, purged};
+use crate::namespace::{Namespace, NodeState, is_purge, purged};
 use crate::store::{Ownership, StoreKind, create_once, read_verified};
 use crate::types::{NamespaceId, NamespaceName, Timestamp};
 
@@ -280,7 +280,7 @@ impl Catalog {
 }
 
 /// Lists the markers of all dropped namespaces, skipping malformed keys.
-pub(super) async fn marks(shared: &Shared) -> Result<Vec<(Timestamp, NamespaceId)>> {
+pub(super) async fn marks(shared: &NodeState) -> Result<Vec<(Timestamp, NamespaceId)>> {
     let mut marks = Vec::new();
     let mut after: Option<String> = None;
     loop {
@@ -297,7 +297,7 @@ pub(super) async fn marks(shared: &Shared) -> Result<Vec<(Timestamp, NamespaceId
 }
 
 /// Returns the name in an incarnation's birth record, or `None` if there is no record.
-pub(crate) async fn born_as(shared: &Shared, id: NamespaceId) -> Result<Option<NamespaceName>> {
+pub(crate) async fn born_as(shared: &NodeState, id: NamespaceId) -> Result<Option<NamespaceName>> {
     let key = path::genesis(id);
     let decode = |bytes: Bytes| record::decode::<Genesis>(&key, &bytes);
     let read = read_verified(&key, || shared.bucket.get(&key), decode);
@@ -308,7 +308,7 @@ pub(crate) async fn born_as(shared: &Shared, id: NamespaceId) -> Result<Option<N
 }
 
 /// Deletes all objects under `prefix` except `but`, and returns their count.
-async fn delete_below(shared: &Shared, prefix: &str, but: &str) -> Result<u64> {
+async fn delete_below(shared: &NodeState, prefix: &str, but: &str) -> Result<u64> {
     let mut deleted = 0;
     let mut listed = shared.bucket.list(prefix, None, None).await?;
     listed.retain(|object| object.key != but);
@@ -322,7 +322,7 @@ async fn delete_below(shared: &Shared, prefix: &str, but: &str) -> Result<u64> {
 }
 
 /// Whether an object is older than any proof a node may trust, by the store's clock.
-async fn is_old(shared: &Shared, key: &str, now: Timestamp) -> Result<bool> {
+async fn is_old(shared: &NodeState, key: &str, now: Timestamp) -> Result<bool> {
     let listed = shared.bucket.list(key, None, Some(1)).await?;
     let written = listed.first().map_or(now, |object| object.last_modified);
     Ok(now.0.saturating_sub(written.0) >= maintain::log_grace_ms(shared))

@@ -17,7 +17,7 @@ use crate::lsm::naming::{self, Step};
 use crate::lsm::{Entry, Rotation, State, Tail};
 use crate::maintain;
 use crate::namespace::{
-    FreshView, Log, Namespace, Shared, Speculation, TailAnchor, TailLoad, View, load_tail,
+    FreshView, Log, Namespace, NodeState, Speculation, TailAnchor, TailLoad, View, load_tail,
     not_found, open_log, purged, while_proving,
 };
 use crate::store::{Ownership, StoreKind, create_once};
@@ -373,7 +373,7 @@ async fn prove<T: Send>(
 }
 
 /// Writes the first slot of a new incarnation.
-async fn begin_log(shared: &Shared, wal: &Wal) -> Result<Log> {
+async fn begin_log(shared: &NodeState, wal: &Wal) -> Result<Log> {
     let rotation = shared.options.rotation;
     // The base state of an open without a manifest. The entry supplies the rest.
     let mut state = State::initial(Rotation::default());

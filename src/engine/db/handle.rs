@@ -4,9 +4,9 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use super::{Document, Filter, Hit, Node, Options, Parts, Query, Write, load, query};
+use crate::engine::describe::Description;
+use crate::engine::{BulkLoad, CompactionReport, Engine};
 use crate::error::{Error, Result};
-use crate::namespace::describe::Description;
-use crate::namespace::{BulkLoad, CompactionReport, Engine};
 use crate::query::reply::{Reply, SubqueryResult, Total};
 use crate::types::NamespaceName;
 use crate::types::document::WriteOutcome;
@@ -130,14 +130,14 @@ impl Namespace {
     /// Runs a query and returns the hits, best first.
     pub async fn query(&self, query: Query) -> Result<Vec<Hit>> {
         let (engine, name) = self.target()?;
-        let response = engine.ask(&name, &query.into_request()?).await?;
+        let response = engine.query(&name, &query.into_request()?).await?;
         Ok(Reply::from(response).rows.into_iter().map(Hit).collect())
     }
 
     /// Counts the documents that match a filter, or all with `None`.
     pub async fn count(&self, filter: impl Into<Option<Filter>>) -> Result<u64> {
         let (engine, name) = self.target()?;
-        let response = engine.ask(&name, &query::count(filter.into())?).await?;
+        let response = engine.query(&name, &query::count(filter.into())?).await?;
         if let [SubqueryResult::Totals(totals)] = &response.found[..]
             && let [(_, Total::Integer(count))] = &totals[..]
             && let Ok(count) = u64::try_from(*count)

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use super::document::document_bytes;
 use super::{Document, Write};
+use crate::engine::BulkLoad;
 use crate::error::{Error, Result};
-use crate::namespace::BulkLoad;
 use crate::rows::raw;
 use crate::types::{DocId, RowSet};
 

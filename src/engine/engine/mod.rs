@@ -22,7 +22,7 @@ use self::operations::Operations;
 use crate::catalog::{Attempt, Catalog, NamespacePage, name};
 use crate::error::Result;
 use crate::maintain;
-use crate::namespace::Shared;
+use crate::namespace::NodeState;
 use crate::read;
 use crate::types::document::{SchemaSpec, WriteBatch};
 use crate::types::settings::SettingsChange;
@@ -43,7 +43,7 @@ pub use crate::write::bind;
 /// The engine of one node. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Engine {
-    shared: Arc<Shared>,
+    shared: Arc<NodeState>,
     catalog: Arc<Catalog>,
     operations: Arc<Operations>,
 }
@@ -51,7 +51,7 @@ pub struct Engine {
 impl Engine {
     /// Creates an engine. Makes no store requests.
     pub fn new(world: World, options: EngineOptions) -> Self {
-        let shared = Arc::new(Shared::new(world, options));
+        let shared = Arc::new(NodeState::new(world, options));
         Self {
             catalog: Arc::new(Catalog::new(Arc::clone(&shared))),
             operations: Arc::default(),

@@ -13,9 +13,9 @@ use crate::error::{Error, Result};
 use crate::format::path;
 use crate::lsm::truncate::{self, MANIFESTS_KEPT};
 use crate::lsm::{Entry, State};
-use crate::namespace::{AppendAttempt, Namespace, Shared};
+use crate::namespace::{AppendAttempt, Namespace, NodeState};
 use crate::runtime::{FailPoint, failpoint};
-use crate::store::{GetOutcome, ListEntry, StoreKind};
+use crate::store::{GetOutcome, ListEntry, Provider, StoreKind};
 use crate::types::{NamespaceId, SlotName, WalSeq};
 
 /// Grace period between truncating and deleting slots on HTTP stores, in milliseconds on the store's clock. Longer than any
@@ -162,8 +162,8 @@ async fn floor_past_grace(namespace: &Namespace, floor: u64) -> Result<u64> {
 }
 
 /// The grace period of truncated slots on an HTTP store.
-pub(crate) fn log_grace_ms(shared: &Shared) -> i64 {
-    if shared.bucket.url().starts_with("az://") {
+pub(crate) fn log_grace_ms(shared: &NodeState) -> i64 {
+    if shared.bucket.provider() == Some(Provider::Azure) {
         AZURE_LOG_GRACE_MS
     } else {
         LOG_GRACE_MS
@@ -173,7 +173,7 @@ pub(crate) fn log_grace_ms(shared: &Shared) -> i64 {
 /// Deletes blocks in ascending order and returns the number of slots deleted. Each head is confirmed gone before the
 /// rest of its block, so an existing head proves that no later slot has been deleted.
 pub(crate) async fn delete_blocks_below(
-    shared: &Shared,
+    shared: &NodeState,
     id: NamespaceId,
     floor: u64,
 ) -> Result<u64> {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::handle::Namespace;
-use super::node::Shared;
+use super::node::NodeState;
 use crate::error::Result;
 use crate::format::path;
 use crate::lsm::State;
@@ -25,7 +25,7 @@ pub(crate) fn is_purge(since: Timestamp) -> bool {
     since <= PURGED_MAX
 }
 
-impl Shared {
+impl NodeState {
     /// Marks an incarnation for the reaper: dropped now, or at `since`.
     pub(crate) async fn mark_dropped(
         &self,

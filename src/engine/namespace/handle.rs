@@ -12,7 +12,7 @@ use super::dirty::DirtyTracker;
 use super::freshness::ProbeRounds;
 use super::jobs::{Builder, Collector, Compactor, Flusher};
 use super::log::Log;
-use super::node::Shared;
+use super::node::NodeState;
 use super::queue::CommitQueue;
 use super::usage::Activity;
 use super::view::View;
@@ -25,7 +25,7 @@ use crate::wal::Wal;
 /// An open namespace.
 #[derive(Debug)]
 pub(crate) struct Namespace {
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) shared: Arc<NodeState>,
     pub(crate) name: NamespaceName,
     /// The name record that led to this log. A later undelete record takes precedence.
     record: u64,
@@ -56,7 +56,7 @@ pub(crate) struct Namespace {
 impl Namespace {
     /// Creates a handle for a log that was read or created after `began_ms`.
     pub(crate) fn new(
-        shared: Arc<Shared>,
+        shared: Arc<NodeState>,
         (name, record): (NamespaceName, u64),
         wal: Wal,
         log: Log,

@@ -6,7 +6,7 @@ use futures::future::try_join;
 use futures::stream::{self, StreamExt, TryStreamExt};
 
 use super::log::Log;
-use super::node::Shared;
+use super::node::NodeState;
 use crate::error::{Error, Fact, Result};
 use crate::format::{Slot, path};
 use crate::lsm::state::Lifecycle;
@@ -27,7 +27,7 @@ const NEWEST: WalSeq = WalSeq(u64::MAX);
 /// Falls back to a copy or an older manifest if one is corrupt or twice fails to match the log. Errors: `Unavailable`;
 /// `Corrupted` naming the object. Cancel safe: nothing changes.
 pub(crate) async fn open_log(
-    shared: &Arc<Shared>,
+    shared: &Arc<NodeState>,
     wal: &Wal,
     hinted: Option<State>,
 ) -> Result<Log> {
@@ -91,7 +91,7 @@ pub(crate) struct HistoricalLog {
 ///
 /// Errors: as `open_log`. Cancel safe: nothing changes.
 pub(crate) async fn open_log_at(
-    shared: &Arc<Shared>,
+    shared: &Arc<NodeState>,
     wal: &Wal,
     seq: WalSeq,
 ) -> Result<Option<HistoricalLog>> {

@@ -8,7 +8,7 @@ use tokio::sync::OnceCell;
 
 use super::jobs::MergeScope;
 use super::log::Log;
-use super::node::Shared;
+use super::node::NodeState;
 use super::options::Compaction;
 use crate::filter::RowMask;
 use crate::lsm::{self, Segment, State, TailView};
@@ -41,7 +41,7 @@ pub(crate) struct View {
 
 impl View {
     /// Builds the view of a log, reusing the segment readers of `before` and their caches.
-    pub(crate) fn of(log: &Log, before: Option<&Self>, shared: &Shared) -> Self {
+    pub(crate) fn of(log: &Log, before: Option<&Self>, shared: &NodeState) -> Self {
         let state = &log.state;
         let known: &[SegmentReader] = before.map_or(&[], |view| &view.segments);
         // Both lists are sorted by id.

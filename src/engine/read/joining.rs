@@ -10,7 +10,7 @@ use crate::error::Result;
 use crate::format::joined::{JoinedClusters, MEMBERS_BYTES};
 use crate::format::segment::VectorClusters;
 use crate::format::{self, path};
-use crate::namespace::Shared;
+use crate::namespace::NodeState;
 use crate::runtime::allocator::use_huge_pages;
 use crate::segment::{ResidentCodes, SegmentReader};
 use crate::store::{Bucket, GetOutcome};
@@ -108,7 +108,7 @@ impl Group {
     /// Reuses a clustering stored in the bucket, and stores a newly trained one there.
     ///
     /// Errors: from the readers, when reloading evicted codes; from the store. Cancel safe.
-    pub(super) async fn join(self, shared: &Shared, id: NamespaceId) -> Result<()> {
+    pub(super) async fn join(self, shared: &NodeState, id: NamespaceId) -> Result<()> {
         let Self {
             attribute,
             segments,

@@ -11,7 +11,7 @@ use super::warmup::WarmupQueue;
 use crate::error::Result;
 use crate::filter::{BoundFilter, RowMask};
 use crate::lsm::TailView;
-use crate::namespace::{RecallFloor, Shared, View};
+use crate::namespace::{NodeState, RecallFloor, View};
 use crate::query::BoundQuery;
 use crate::query::plan::Plan;
 use crate::runtime::ComputePool;
@@ -87,7 +87,7 @@ impl PartId {
 }
 
 impl Source {
-    pub(crate) fn of(view: &View, live: Arc<[Arc<RowMask>]>, shared: &Shared) -> Self {
+    pub(crate) fn of(view: &View, live: Arc<[Arc<RowMask>]>, shared: &NodeState) -> Self {
         Self {
             schema: Arc::clone(&view.schema),
             tail: view.tail.clone(),

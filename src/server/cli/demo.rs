@@ -8,9 +8,9 @@ use flate2::read::GzDecoder;
 use serde_json::Value as Json;
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::engine::Engine;
 use crate::error::{Error, ErrorKind, Result};
 use crate::filter;
-use crate::namespace::Engine;
 use crate::types::document::{AttributeSpec, Document, RawValue, SchemaSpec, WriteBatch};
 use crate::types::{AttributeType, DistanceMetric, FullTextChange, NamespaceName, ScalarType};
 

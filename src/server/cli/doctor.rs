@@ -9,7 +9,7 @@ use crate::vector::kernel;
 
 /// Runs the checks and prints the results. Errors: the first failure.
 pub(super) fn doctor(settings: &Settings) -> Result<()> {
-    println!("settings: valid");
+    println!("settings: sound");
     wire::runtime()?.block_on(async {
         let parts = Parts::open_unchecked(settings).await?;
         println!("distance kernels: {}", kernel::selected());

@@ -3,9 +3,9 @@
 use super::wire;
 use crate::config::Settings;
 use crate::db::{Node, Parts};
+use crate::engine::Engine;
+use crate::engine::fsck::{self, CheckReport, Finding, QuarantineStatus, Repair};
 use crate::error::{Error, Result};
-use crate::namespace::Engine;
-use crate::namespace::fsck::{self, CheckReport, Finding, QuarantineStatus, Repair};
 use crate::types::NamespaceName;
 
 /// Options of a check.

@@ -3,8 +3,8 @@
 use super::wire;
 use crate::config::Settings;
 use crate::db::{Node, Parts};
+use crate::engine::{Engine, GcReport, ReapReport};
 use crate::error::{Code, Result};
-use crate::namespace::{Engine, GcReport, ReapReport};
 use crate::types::NamespaceName;
 
 /// Namespaces per listing request.

@@ -62,7 +62,7 @@ pub(super) async fn query(
     if body.disable_cache {
         Box::pin(state.engine.evict(&name)).await?;
     }
-    let answers = state.engine.ask(&name, &body.asked).await?;
+    let answers = state.engine.query(&name, &body.asked).await?;
     let elapsed_ms = started.elapsed_ms(&state);
     let _span = Span::child("encode");
     let bytes = encode_query(&answers, body.form, elapsed_ms)?;
@@ -94,7 +94,7 @@ pub(super) async fn recall(
     let seed = state.entropy.next_u128() as u64;
     let parse = move |bytes: &[u8], meter: &Meter| parse_recall(bytes, seed, meter);
     let (asked, _reservation) = sent.parse(&state, parse).await?;
-    let answers = state.engine.ask(&name, &asked).await?;
+    let answers = state.engine.query(&name, &asked).await?;
     Ok(json_bytes(encode_recall(&answers)?))
 }
 

@@ -57,7 +57,7 @@ pub(super) async fn export(
         let meter = Meter::new(state.budget.clone(), 0, QUERY_BYTES_MAX);
         parse_query(query.to_string().as_bytes(), &meter)?
     };
-    let answers = state.engine.ask(&name, &body.asked).await?;
+    let answers = state.engine.query(&name, &body.asked).await?;
     let bytes = encode_query(&answers, body.form, started.elapsed_ms(&state))?;
     Ok(Json(columns(&bytes)?).into_response())
 }

@@ -16,8 +16,8 @@ use super::dto::stats::StatsReply;
 use super::dto::status::Status;
 use super::error::Problem;
 use super::extract::{Namespace, StartTime};
+use crate::engine::{FlushOutcome, OperationOutcome};
 use crate::error::Error;
-use crate::namespace::{FlushOutcome, OperationOutcome};
 use crate::runtime::clock::within_ms;
 use crate::types::NamespaceName;
 

@@ -12,8 +12,8 @@ use sha2::{Digest, Sha256};
 use super::error::Problem;
 use super::{AppState, HEALTH, LIVEZ, METRICS, OPENAPI, READY, READYZ};
 use crate::access::Principal;
+use crate::engine::IdempotencyKey;
 use crate::error::{Error, Result};
-use crate::namespace::IdempotencyKey;
 use crate::types::NamespaceName;
 
 /// Probes and scrapers carry no key.

@@ -30,7 +30,7 @@ use tower_http::compression::{CompressionLayer, predicate::SizeAbove};
 
 use crate::access::Keyring;
 use crate::config::ServerSettings;
-use crate::namespace::Engine;
+use crate::engine::Engine;
 use crate::runtime::{ComputePool, MemoryBudget};
 use crate::telemetry::Metrics;
 use crate::types::{Clock, Entropy};

@@ -70,7 +70,7 @@ pub struct World {
 
 /// State shared by all namespaces of an engine.
 #[derive(Debug)]
-pub(crate) struct Shared {
+pub(crate) struct NodeState {
     pub(crate) bucket: Arc<dyn Bucket>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) entropy: Arc<dyn Entropy>,
@@ -107,7 +107,7 @@ pub(crate) struct Shared {
     pub(crate) shutdown: Shutdown,
 }
 
-impl Shared {
+impl NodeState {
     pub(crate) fn new(world: World, options: EngineOptions) -> Self {
         let bucket = world.bucket;
         let cache_metrics = world.metrics.cache.clone();

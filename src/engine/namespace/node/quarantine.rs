@@ -9,7 +9,7 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use super::Shared;
+use super::NodeState;
 use crate::error::{Error, ErrorKind};
 use crate::format::path;
 use crate::format::record::{self, Marker};
@@ -101,7 +101,7 @@ impl UnreadableNamespaces {
     }
 }
 
-impl Shared {
+impl NodeState {
     /// Logs, counts and marks the corrupt object that `error` names, if any.
     ///
     /// Returns immediately: a task writes the marker and only logs a failure.

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
-use super::Shared;
+use super::NodeState;
 use crate::error::Result;
 use crate::namespace::view::View;
 use crate::segment::SegmentFile;
@@ -122,7 +122,7 @@ impl Passes {
     }
 }
 
-impl Shared {
+impl NodeState {
     /// Starts a pass over a view's files unless one is current, and reports its progress.
     pub(crate) fn warm(self: &Arc<Self>, name: &NamespaceName, view: Arc<View>) -> WarmProgress {
         let now_ms = self.clock.monotonic_ms();

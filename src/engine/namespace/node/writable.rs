@@ -2,7 +2,7 @@
 
 use parking_lot::Mutex;
 
-use super::Shared;
+use super::NodeState;
 use crate::error::{ErrorKind, Result};
 use crate::format::path;
 use crate::store::probe;
@@ -55,7 +55,7 @@ impl WriteHealth {
     /// Returns the error if the latest write failed and a probe of the same size fails too.
     ///
     /// Makes no request while writes succeed. Cancel safe: the probe object may be left behind.
-    pub(crate) async fn fault(&self, shared: &Shared) -> Option<String> {
+    pub(crate) async fn fault(&self, shared: &NodeState) -> Option<String> {
         self.fault.lock().as_ref()?;
         let mut probed_at_ms = self.probed_at_ms.lock().await;
         let fault = self.fault.lock().clone()?;

@@ -83,12 +83,8 @@ pub fn bind(current: &NamespaceSchema, write: &WriteBatch) -> Result<BoundWrite>
         infer::infer(&mut grown, what, patches, &mut integers)?;
         refuse_vectors(&grown, what, patches)?;
     }
-    schema::settle(
-        current,
-        &mut grown,
-        write.schema.as_ref(),
-        write.distance_metric,
-    )?;
+    let metric = write.metric_for(&grown);
+    schema::settle(current, &mut grown, write.schema.as_ref(), metric)?;
     let condition = |condition: &Option<Condition>, first: Option<&Document>| {
         let condition = condition.as_ref();
         condition

@@ -8,7 +8,6 @@ use serde::Serialize;
 
 use super::full_text::FullTextConfig;
 use crate::error::{Error, Result};
-use crate::namespace::describe::{Description, NamespacePage};
 use crate::types::{
     AttributeSchema, AttributeType, DistanceMetric, NamespaceName, NamespaceSchema,
 };

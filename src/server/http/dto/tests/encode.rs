@@ -3,6 +3,7 @@ use std::sync::Arc;
 use serde_json::json;
 use uuid::Uuid;
 
+use crate::engine::describe::{Description, NamespacePage};
 use crate::error::ErrorKind;
 use crate::http::dto::common::VectorEncoding;
 use crate::http::dto::namespace::{
@@ -11,7 +12,6 @@ use crate::http::dto::namespace::{
 use crate::http::dto::query::AnswerForm;
 use crate::http::dto::reply::encode_query;
 use crate::http::dto::written::encode_write;
-use crate::namespace::describe::{Description, NamespacePage};
 use crate::query::cursor::Cursor;
 use crate::query::reply::{
     ComputedValue, Coverage, Degradation, Dist, QueryResponse, Reply, Row, SubqueryResult,
