@@ -19,6 +19,8 @@ const MISSED_BY_CLUSTERS: f64 = 0.7;
 
 /// Minimum cluster count for a graph; below it a scan is faster than a walk.
 const GRAPH_CLUSTERS_MIN: usize = 4_096;
+/// Clusters for each one that an average search probes, below which most walks would end in a scan anyway.
+const GRAPH_PROBED_ONE_IN: usize = 64;
 
 /// Centroids and their codes, which are searched the same way as rows.
 #[derive(Debug)]
@@ -161,7 +163,8 @@ impl Clusters {
     /// Builds the centroid graph if there are enough centroids to benefit. Skipped under dot product, which a proximity graph
     /// cannot navigate.
     pub(super) fn build_graph(&mut self, space: &Space) {
-        if self.len() >= GRAPH_CLUSTERS_MIN && self.origin.is_none() {
+        let is_selective = GRAPH_PROBED_ONE_IN * self.clusters_near(10.0, MISSED) <= self.len();
+        if self.len() >= GRAPH_CLUSTERS_MIN && is_selective && self.origin.is_none() {
             self.graph = Graph::build(space, &self.centroids);
         }
     }
