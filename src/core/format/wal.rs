@@ -10,7 +10,7 @@ use xxhash_rust::xxh3::xxh3_128;
 use super::effects::Effects;
 use super::frame::{self, Cursor, corrupt, unknown};
 use super::json;
-use crate::error::Result;
+use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::lsm::{Entry, Link, SlotHeader};
 use crate::rows::{layout, memory_bytes};
 use crate::types::{Nonce, SlotHash, SlotName, Timestamp, VectorElement, WalSeq, limits};
@@ -394,6 +394,7 @@ struct Frame {
 
 /// Frame header, 24 bytes: type u16, codec u16, attribute u32, raw length u64, stored length u64.
 fn push_frame(out: &mut Vec<u8>, kind: u16, attr: u32, raw: &[u8]) -> Result<()> {
+    check_frame_size(raw.len())?;
     let packed = if element_of(kind).is_none() && raw.len() >= COMPRESS_FROM_BYTES {
         Some(zstd::bulk::compress(raw, ZSTD_LEVEL).map_err(not_encodable)?)
     } else {
@@ -410,6 +411,20 @@ fn push_frame(out: &mut Vec<u8>, kind: u16, attr: u32, raw: &[u8]) -> Result<()>
     out.extend_from_slice(&(stored.len() as u64).to_le_bytes());
     out.extend_from_slice(stored);
     Ok(())
+}
+
+/// Checks that rows of this size fit a frame. Errors: `TooLarge`.
+pub fn check_frame_size(bytes: usize) -> Result<()> {
+    let limit = limits::FRAME_BYTES_MAX;
+    if bytes <= limit {
+        return Ok(());
+    }
+    let message = format!(
+        "the rows of a write take at most {limit} bytes as columns, missing attributes included, found {bytes}: \
+         send fewer rows at a time"
+    );
+    Err(Error::new(ErrorKind::TooLarge, Code::TooLarge, message)
+        .with_fact(Fact::Limit(limit as u64)))
 }
 
 fn read_frame(key: &str, cursor: &mut Cursor<'_>) -> Result<Frame> {
@@ -434,13 +449,27 @@ fn read_frame(key: &str, cursor: &mut Cursor<'_>) -> Result<Frame> {
 fn bounded(key: &str, what: &str, length: u64) -> Result<usize> {
     usize::try_from(length)
         .ok()
-        .filter(|length| *length <= limits::SLOT_BYTES_MAX)
+        .filter(|length| *length <= limits::FRAME_READ_BYTES_MAX)
         .ok_or_else(|| {
             corrupt(
                 key,
                 what,
-                format_args!("at most {}", limits::SLOT_BYTES_MAX),
+                format_args!("at most {}", limits::FRAME_READ_BYTES_MAX),
                 length,
             )
         })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn oversized_frame_is_never_written_but_its_length_is_readable() {
+        let (mut out, length) = (Vec::new(), limits::FRAME_BYTES_MAX + 1);
+        let error = push_frame(&mut out, 1, 0, &vec![0; length]).expect_err("too large");
+        assert_eq!((error.code(), out.len()), (Code::TooLarge, 0));
+        assert_eq!(bounded("slot", "length", length as u64).ok(), Some(length));
+        assert!(bounded("slot", "length", 1 << 32).is_err());
+    }
 }

@@ -31,7 +31,7 @@ pub use cell::{ScalarColumn, value_at, value_of, vector_nulls, vectors};
 pub use ids::{detached, id_array, id_at, id_ref_at, ids_of};
 pub use layout::{arrow_schema, column, id_column};
 pub use overlay::{PatchedAttribute, overlay};
-pub use size::{logical_bytes, memory_bytes, row_bytes};
+pub use size::{logical_bytes, memory_bytes, padded_bytes, row_bytes};
 pub use sparse::SparseColumn;
 pub use sum::RowSum;
 pub use synthetic::{number_column, of_ids, with_numbers, with_seqs};

@@ -6,7 +6,7 @@ use arrow_data::ArrayData;
 use arrow_schema::DataType;
 
 use super::layout;
-use crate::types::AttrId;
+use crate::types::{AttrId, AttributeType, NamespaceSchema, ScalarType};
 
 /// Sums the logical bytes of all values, ids included: 8 for numbers and datetimes, 16 for uuids, 1 for
 /// booleans, 4, 2 or 1 per vector dimension, 2 plus the name per sparse entry, the byte length of text and binary values,
@@ -36,6 +36,22 @@ pub fn memory_bytes(batch: &RecordBatch) -> usize {
         size_of::<ArrayData>() + part.unwrap_or_else(|_| column.get_buffer_memory_size())
     });
     bytes.sum()
+}
+
+/// The least that `rows` rows take as columns, without ids and vectors. A null takes as much as a value, or as its offset.
+pub fn padded_bytes(schema: &NamespaceSchema, rows: usize) -> usize {
+    let widths = schema
+        .attributes
+        .values()
+        .map(|attribute| match attribute.kind {
+            AttributeType::Vector { .. } | AttributeType::Scalar(ScalarType::Bool) => 0,
+            AttributeType::Scalar(ScalarType::Uuid) => 16,
+            AttributeType::Scalar(
+                ScalarType::Int | ScalarType::Uint | ScalarType::Float | ScalarType::Datetime,
+            ) => 8,
+            _ => 4,
+        });
+    widths.sum::<usize>().saturating_mul(rows)
 }
 
 fn range_bytes(column: &dyn Array, start: usize, end: usize) -> u64 {

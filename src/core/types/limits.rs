@@ -72,8 +72,12 @@ pub const PATCH_BY_FILTER_ROWS_MAX: usize = 50_000;
 pub const STORED_DOCUMENTS_BYTES_MAX: u64 = 128 << 20;
 /// Body size at which a write group closes, to keep slot objects reasonably small.
 pub const GROUP_BYTES_MAX: usize = 64 << 20;
-/// Largest slot object accepted from a store, in bytes: bounds memory on hostile or broken objects.
-pub const SLOT_BYTES_MAX: usize = 512 << 20;
+/// Largest frame written to a slot, in uncompressed bytes. Every release reads frames of this size.
+pub const FRAME_BYTES_MAX: usize = 512 << 20;
+/// Largest frame read from a slot: bounds memory on hostile objects. Older releases write sparse rows beyond [`FRAME_BYTES_MAX`].
+pub const FRAME_READ_BYTES_MAX: usize = u32::MAX as usize;
+/// Rows that fit a frame under the widest schema, not counting text and lists.
+pub const WIDE_BATCH_ROWS: usize = 8_192;
 /// Slots of one block (protocol: rotation).
 pub const BLOCK_SLOTS_MAX: u32 = 256;
 /// Body bytes after which a block is closed (protocol: rotation).

@@ -8,7 +8,7 @@ use super::{Document, Write};
 use crate::engine::BulkLoad;
 use crate::error::{Error, Result};
 use crate::rows::raw;
-use crate::types::{DocId, RowSet};
+use crate::types::{DocId, RowSet, limits};
 
 /// Size at which a batch is written. The bulk load combines batches into segments.
 const BATCH_BYTES: usize = 1 << 20;
@@ -36,7 +36,9 @@ where
         let document: Document = document.map_err(unreadable)?.into();
         // The write reports an invalid id. It would also reject a repeated one, which therefore starts the next batch.
         let id = raw::doc_id(None, &document.0.id).ok();
-        if batch.bytes >= BATCH_BYTES || id.as_ref().is_some_and(|id| batch.ids.contains(id)) {
+        let is_full =
+            batch.bytes >= BATCH_BYTES || batch.documents.len() >= limits::WIDE_BATCH_ROWS;
+        if is_full || id.as_ref().is_some_and(|id| batch.ids.contains(id)) {
             mem::take(&mut batch).write(bulk, count).await?;
         }
         batch.ids.extend(id);

@@ -16,7 +16,7 @@ use crate::lsm::{Entry, State, Tail, TailLookup};
 use crate::namespace::WriteRequest;
 use crate::rows;
 use crate::types::document::WriteOutcome;
-use crate::types::{DocId, NamespaceSchema, RowMap, WalSeq};
+use crate::types::{DocId, NamespaceSchema, RowMap, WalSeq, limits};
 
 /// The disposition of one request.
 #[derive(Debug)]
@@ -191,6 +191,19 @@ impl<'a> Draft<'a> {
             batches,
             outcome,
         } = changes;
+        // All rows of a group are padded to its last schema. Half of the frame is left for ids, text and lists.
+        let n_rows = self
+            .batches
+            .iter()
+            .chain(&batches)
+            .map(RecordBatch::num_rows)
+            .sum();
+        if !self.batches.is_empty()
+            && rows::padded_bytes(&bound.schema, n_rows) > limits::FRAME_BYTES_MAX / 2
+        {
+            let message = "the write does not fit one commit with concurrent writes: send it again";
+            return Err(Error::unavailable(message).with_retry_after_ms(100));
+        }
         self.newest.extend(newest);
         self.batches.extend(batches);
         self.authors.note_batches(self.batches.len());

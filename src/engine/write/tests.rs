@@ -127,3 +127,52 @@ fn entry_of_requests_without_keys_names_nobody() {
     let commit = commit_of(&requests);
     assert!(matches!(&commit.entry, Entry::Write(write) if write.authors.is_empty()));
 }
+
+#[test]
+fn sparse_rows_that_no_frame_holds_are_refused_alone_and_deferred_in_a_group() {
+    let sparse = |rows: i64, attributes: i64| {
+        let document = |id| Document {
+            id: RawValue::Int(id),
+            attributes: vec![(format!("a{}", id % attributes).into(), RawValue::Int(id))],
+        };
+        let batch = WriteBatch {
+            upserts: (0..rows).map(document).collect(),
+            ..WriteBatch::default()
+        };
+        WriteRequest {
+            batch: Arc::new(batch),
+            key: None,
+        }
+    };
+    let requests = [
+        sparse(80_000, 900),
+        sparse(80_000, 1),
+        sparse(900, 900),
+        sparse(2, 2),
+    ];
+    let state = State::initial(Rotation::default());
+    let group = evaluate(
+        &state,
+        &Tail::default(),
+        GroupInputs::default(),
+        &requests,
+        Id16(1),
+    )
+    .expect("a group");
+    let refusals = group
+        .dispositions
+        .iter()
+        .map(|disposition| match disposition {
+            Disposition::Refused(error) => Some(error.kind()),
+            _ => None,
+        });
+    assert_eq!(
+        refusals.collect::<Vec<_>>(),
+        [
+            Some(ErrorKind::TooLarge),
+            None,
+            Some(ErrorKind::Unavailable),
+            None
+        ]
+    );
+}

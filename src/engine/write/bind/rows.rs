@@ -7,10 +7,11 @@ use arrow_array::RecordBatch;
 use super::UPSERT;
 use super::infer::{at, mismatch, place};
 use crate::error::{Error, Fact, Result};
-use crate::rows::PatchedAttribute;
+use crate::format::wal::check_frame_size;
 use crate::rows::build::{ColumnBuilder, ColumnKind, RowsBuilder, push_bytes};
 use crate::rows::layout;
 use crate::rows::raw::{self, Mismatch};
+use crate::rows::{PatchedAttribute, padded_bytes};
 use crate::types::document::{Document, RawValue};
 use crate::types::{AttrId, AttributeType, DocId, NamespaceSchema, RowMap, Value, limits};
 
@@ -95,6 +96,8 @@ fn build_rows(
         .filter(|_| given.is_none())
         .filter_map(|(name, _)| Some((name, targets.get(name)?.position)))
         .collect();
+    // Before the columns are allocated: sparse rows take thousands of times the size of their request.
+    check_frame_size(padded_bytes(schema, documents.len()))?;
     let mut rows = RowsBuilder::new(schema, documents.len());
     let mut scratch = Vec::new();
     for (row, (document, id)) in documents.iter().zip(ids).enumerate() {
