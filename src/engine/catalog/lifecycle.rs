@@ -107,7 +107,7 @@ impl Catalog {
 /// Commits `Drop` and returns the last live state. Errors: `NotFound` if already dropped.
 async fn drop_log(namespace: &Arc<Namespace>) -> Result<State> {
     let ended = Mutex::new(None);
-    let dropped = maintain::commit_decided(namespace, |state, batch| {
+    let dropped = maintain::commit_with(namespace, |state, batch| {
         if state.life != Lifecycle::Live {
             return Err(not_found(&namespace.name));
         }
@@ -120,7 +120,7 @@ async fn drop_log(namespace: &Arc<Namespace>) -> Result<State> {
 
 /// Drops an unnamed log if it is unchanged since `seen`. Returns whether it did.
 pub(super) async fn drop_unnamed(namespace: &Arc<Namespace>, seen: &State) -> Result<bool> {
-    let dropped = maintain::commit_decided(namespace, |state, batch| {
+    let dropped = maintain::commit_with(namespace, |state, batch| {
         let is_same = state.seq == seen.seq && state.life == Lifecycle::Live;
         Ok(is_same.then_some(Entry::Drop { batch }))
     });
@@ -131,7 +131,7 @@ pub(super) async fn drop_unnamed(namespace: &Arc<Namespace>, seen: &State) -> Re
 ///
 /// Errors: `Gone` with code `namespace_reaped`; `Unavailable`; `OutcomeUnknown`.
 pub(super) async fn revive_log(namespace: &Arc<Namespace>, record: u64) -> Result<()> {
-    let revived = maintain::commit_decided(namespace, |state, _| match state.life {
+    let revived = maintain::commit_with(namespace, |state, _| match state.life {
         // Already restored, regardless of what happened since.
         _ if state.restored_by() >= record => Ok(None),
         Lifecycle::Reaped => Err(reaped(&namespace.name)),

@@ -146,7 +146,7 @@ impl Catalog {
             }
             // Any commit since the name was resolved, especially an undelete, defers the reap.
             let reap = |newest: &State, _| Ok((newest.seq == state.seq).then_some(Entry::Reap));
-            if maintain::commit_decided(&namespace, reap).await?.is_none() {
+            if maintain::commit_with(&namespace, reap).await?.is_none() {
                 return Ok(ReapOutcome::Held);
             }
             shared.metrics.gc.reaped_total.inc();

@@ -50,18 +50,20 @@ impl Catalog {
     /// Opens a name, or returns `None` if it is unbound. A cached handle may have been dropped on another node: the caller
     /// sees that in its log and tells `retry`.
     pub(crate) async fn find(&self, name: &NamespaceName) -> Result<Option<Arc<Namespace>>> {
-        let found = self.find_with::<()>(name, None).await?;
+        let found = self.find_speculating::<()>(name, None).await?;
         Ok(found.map(|found| found.namespace))
     }
 
     /// Like `find`, and records any damage. Errors: also `NotFound` if the name is unbound.
     pub(crate) async fn require(&self, name: &NamespaceName) -> Result<Arc<Namespace>> {
         let found = self.find(name).await;
-        self.shared.noted(found)?.ok_or_else(|| not_found(name))
+        self.shared
+            .inspect_damage(found)?
+            .ok_or_else(|| not_found(name))
     }
 
     /// Like `find`, but runs `work` speculatively while the namespace opens.
-    pub(crate) async fn find_with<T: Send>(
+    pub(crate) async fn find_speculating<T: Send>(
         &self,
         name: &NamespaceName,
         work: Option<&dyn Speculation<T>>,
@@ -236,9 +238,9 @@ impl Catalog {
         for _ in 0..TRIES_MAX {
             let (newest, hint) = name::look(bucket, name).await?;
             let hinted = hint.as_ref().map(|hint| hint.namespace);
-            let (meaning, recalled) = futures::join!(
+            let (meaning, unverified) = futures::join!(
                 name::means(bucket, name, newest, hinted),
-                self.recall((name, newest), hint, work.is_some())
+                self.open_from_hint((name, newest), hint, work.is_some())
             );
             let (id, record, restores) = match meaning? {
                 NameBinding::Nothing { next } => return Ok(Err(next)),
@@ -248,8 +250,8 @@ impl Catalog {
                     restores,
                 } => (id, record, restores),
             };
-            let proven = match recalled.filter(|(namespace, _)| namespace.id() == id) {
-                Some((namespace, below)) => prove(namespace, &below, work).await?,
+            let proven = match unverified.filter(|(namespace, _)| namespace.id() == id) {
+                Some((namespace, below)) => verify_hint(namespace, &below, work).await?,
                 None => None,
             };
             let found = match proven {
@@ -277,7 +279,7 @@ impl Catalog {
     }
 
     /// Opens an incarnation from an unverified hint. Returns `None` if the hint is unusable.
-    async fn recall(
+    async fn open_from_hint(
         &self,
         (name, record): (&NamespaceName, u64),
         hint: Option<Hint>,
@@ -290,8 +292,8 @@ impl Catalog {
                 shared.open_segments(&state).await;
             }
         };
-        let (recalled, ()) = futures::join!(load_tail(&wal, state.clone()), ahead);
-        match recalled {
+        let (loaded, ()) = futures::join!(load_tail(&wal, state.clone()), ahead);
+        match loaded {
             // A time of 0 marks the view as never proven.
             Ok(TailLoad::Is(log, below)) => {
                 let named = (name.clone(), record);
@@ -354,7 +356,7 @@ impl<T> NamespaceLookup<T> {
 }
 
 /// Catches up a namespace opened from a hint while running `work` on it. `None` if the hint does not match the log.
-async fn prove<T: Send>(
+async fn verify_hint<T: Send>(
     namespace: Arc<Namespace>,
     below: &TailAnchor,
     work: Option<&dyn Speculation<T>>,

@@ -69,7 +69,7 @@ impl Engine {
             return Err(not_found(name));
         }
         let summed = read::row_sum(&namespace, &view).await;
-        Ok((view.seq, self.shared.noted(summed)?))
+        Ok((view.seq, self.shared.inspect_damage(summed)?))
     }
 
     /// Rebuilds the index file at key `index` if it is corrupt and still referenced. Returns whether it did. Errors:

@@ -65,7 +65,7 @@ impl Engine {
             let namespace = self.catalog.require(name).await?;
             let counted = read::count_rows(&namespace).await;
             let counted = counted.inspect_err(|error| maintain::consider_repair(&namespace, error));
-            Attempt::of(namespace, self.shared.noted(counted))
+            Attempt::of(namespace, self.shared.inspect_damage(counted))
         };
         let (view, rows, bytes) = self.catalog.retry(name, attempt).await?;
         Ok(Description {
@@ -117,7 +117,7 @@ impl Engine {
         limit: usize,
     ) -> Result<NamespacePage> {
         let page = name::list(&*self.shared.bucket, prefix, after, limit).await;
-        self.shared.noted(page)
+        self.shared.inspect_damage(page)
     }
 
     /// Whether the engine accepts requests. False while draining.

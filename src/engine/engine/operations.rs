@@ -132,7 +132,7 @@ impl Engine {
         let id = shared.entropy.next_u128();
         let (operation, sender) = self.operations.begin(name, id, shared.clock.now())?;
         self.shared.tasks.spawn(async move {
-            let outcome = shared.noted(maintain::compact(&namespace, if_needed).await);
+            let outcome = shared.inspect_damage(maintain::compact(&namespace, if_needed).await);
             let at = shared.clock.now();
             // The receiver may have been dropped.
             let _ = sender.send(OperationOutcome { at, outcome });

@@ -55,7 +55,7 @@ impl Engine {
             seconds,
             written.is_err(),
         );
-        self.shared.noted(written)
+        self.shared.inspect_damage(written)
     }
 
     /// Creates the namespace for its first write, if the write says so, or by default if it has documents.
@@ -82,14 +82,17 @@ impl Engine {
             report: maintain::on_read,
         };
         let attempt = || async {
-            let found = self.catalog.find_with(name, Some(&runner)).await;
-            let found = self.shared.noted(found)?.ok_or_else(|| not_found(name))?;
+            let found = self.catalog.find_speculating(name, Some(&runner)).await;
+            let found = self
+                .shared
+                .inspect_damage(found)?
+                .ok_or_else(|| not_found(name))?;
             let response = runner.run(&found.namespace, found.opened).await;
-            Attempt::of(found.namespace, self.shared.noted(response))
+            Attempt::of(found.namespace, self.shared.inspect_damage(response))
         };
         let response = async {
             let _permit = Span::child("admission")
-                .scope(self.shared.admission.turn(name))
+                .scope(self.shared.admission.acquire(name))
                 .await?;
             // Include the cost of opening the namespace.
             let counter = RequestCounter::default();

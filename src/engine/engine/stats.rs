@@ -19,7 +19,7 @@ impl Engine {
         let attempt = || async {
             let namespace = self.catalog.require(name).await?;
             let counted = read::count_rows(&namespace).await;
-            Attempt::of(namespace, self.shared.noted(counted))
+            Attempt::of(namespace, self.shared.inspect_damage(counted))
         };
         let (view, rows, _) = self.catalog.retry(name, attempt).await?;
         let merging = view.state.settings().merging;

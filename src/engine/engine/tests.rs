@@ -544,7 +544,7 @@ async fn query_without_a_free_turn_is_refused_and_says_who_is_busy() {
         let engine = Engine::new(world, options);
         let held = held_by
             .iter()
-            .map(|name| engine.shared.admission.turn(name));
+            .map(|name| engine.shared.admission.acquire(name));
         let _held = try_join_all(held).await.expect("free turns");
         let error = engine.query_one(&name(), all()).await.expect_err("refused");
         assert_eq!(error.kind(), expected, "{error}");

@@ -16,12 +16,12 @@ use crate::runtime::{FailPoint, failpoint};
 use crate::types::{WalSeq, limits};
 
 /// Commits an entry that is valid in any state with the given `life`. Errors: `NotFound` once `life` differs.
-pub(crate) async fn commit_alone(
+pub(crate) async fn commit_in_lifecycle(
     namespace: &Arc<Namespace>,
     life: Lifecycle,
     entry: impl Fn(Id16) -> Entry + Send + Sync,
 ) -> Result<WalSeq> {
-    let committed = commit_decided(namespace, |state, batch| match state.life == life {
+    let committed = commit_with(namespace, |state, batch| match state.life == life {
         true => Ok(Some(entry(batch))),
         false => Err(not_found(&namespace.name)),
     });
@@ -30,7 +30,7 @@ pub(crate) async fn commit_alone(
 
 /// Commits the entry that `decide` derives from the newest state, calling it again after each lost race; `None` if it returns
 /// none. Errors: from `decide`; `Unavailable`, `OutcomeUnknown`.
-pub(crate) async fn commit_decided(
+pub(crate) async fn commit_with(
     namespace: &Arc<Namespace>,
     decide: impl Fn(&State, Id16) -> Result<Option<Entry>> + Send + Sync,
 ) -> Result<Option<WalSeq>> {

@@ -193,7 +193,7 @@ pub(super) async fn build_index(
     }
     // Surface read errors before claiming: a failure after that costs two slots.
     let documents = match read_documents(namespace, segment).await {
-        Err(error) if is_missing(&error) => match namespace.gone(error).await? {
+        Err(error) if is_missing(&error) => match namespace.diagnose_missing(error).await? {
             MissingObject::Lost(damage) => return Err(damage),
             MissingObject::Replaced(_) => return Ok(BuildOutcome::Nothing),
         },

@@ -27,7 +27,7 @@ pub(crate) use self::claims::{ClaimOutcome, abort_claim, acquire_claim};
 pub(crate) use self::clusters::clusters_to_share;
 pub use self::collect::GcReport;
 pub(crate) use self::collect::{collect, collect_soon, consider_collection};
-pub(crate) use self::commit::{append_plain, commit_alone, commit_decided};
+pub(crate) use self::commit::{append_plain, commit_in_lifecycle, commit_with};
 pub use self::compact::CompactionReport;
 pub(crate) use self::compact::{MergePause, compact, pause_merges};
 pub use self::flush::FlushOutcome;

@@ -66,10 +66,12 @@ async fn damage_of_index(namespace: &Namespace, segment: &Arc<Segment>) -> Resul
         let found = namespace.shared.bucket.get(&file.path).await?.into_bytes();
         reads += 1;
         let Some(bytes) = found else {
-            return Ok(match namespace.gone(missing(&file.path)).await? {
-                MissingObject::Lost(damage) => Some(damage),
-                MissingObject::Replaced(_) => None,
-            });
+            return Ok(
+                match namespace.diagnose_missing(missing(&file.path)).await? {
+                    MissingObject::Lost(damage) => Some(damage),
+                    MissingObject::Replaced(_) => None,
+                },
+            );
         };
         let segment = Arc::clone(segment);
         let prove = move || {

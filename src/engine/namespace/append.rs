@@ -81,7 +81,7 @@ impl LogGuard<'_> {
             }
             Ok(AppendStatus::Reopen) => {
                 namespace.shared.metrics.wal.anchor_failures_total.inc();
-                self.look_up(batch, from).await?
+                self.reopen_and_find_batch(batch, from).await?
             }
             Err(error) if error.kind() == ErrorKind::OutcomeUnknown => {
                 if batch.is_some() {
@@ -106,7 +106,7 @@ impl LogGuard<'_> {
         anchor: Anchor,
     ) -> Result<AppendAttempt> {
         match self.catch_up().await {
-            Ok(caught_up) if caught_up.reopened => self.look_up(batch, from).await,
+            Ok(caught_up) if caught_up.reopened => self.reopen_and_find_batch(batch, from).await,
             Ok(_) => Ok(AppendAttempt::Again),
             // The slot is another writer's, and corrupt. The anchor holds, so the batch is not in the log.
             Err(error)
@@ -175,7 +175,11 @@ impl LogGuard<'_> {
     }
 
     /// Reopens the log after a failed anchor check and looks for the batch in it.
-    async fn look_up(&mut self, batch: Option<Id16>, from: WalSeq) -> Result<AppendAttempt> {
+    async fn reopen_and_find_batch(
+        &mut self,
+        batch: Option<Id16>,
+        from: WalSeq,
+    ) -> Result<AppendAttempt> {
         let unknown = |error: Error| {
             Error::outcome_unknown("the log was truncated during a commit and cannot be reopened")
                 .with_source(error)
@@ -184,7 +188,7 @@ impl LogGuard<'_> {
         if reopening.before().await.is_some() {
             return Err(unknown(Error::unavailable("failpoint w4")));
         }
-        let log = self.namespace.open_again().await.map_err(unknown)?;
+        let log = self.namespace.reopen_log().await.map_err(unknown)?;
         // An error injected here only simulates the false alarm: the lookup must still find the batch.
         let _ = reopening.after().await;
         let disposition = batch.map_or(BatchStatus::Forgotten, |batch| {

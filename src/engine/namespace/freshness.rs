@@ -127,7 +127,7 @@ impl Namespace {
         }
         if let ProbeOutcome::Current { proof } = self.wal.probe(view.probe, view.proof()).await? {
             view.renew(proof);
-            self.prove(began_ms);
+            self.mark_proven(began_ms);
             return Ok(view);
         }
         // The log has new slots, or was truncated under this view. An in-flight commit on this node holds the lock and publishes

@@ -122,7 +122,7 @@ impl Namespace {
     }
 
     /// Records that the view was current at a moment after `began_ms`.
-    pub(crate) fn prove(&self, began_ms: u64) {
+    pub(crate) fn mark_proven(&self, began_ms: u64) {
         self.proven_at_ms.fetch_max(began_ms, Ordering::AcqRel);
     }
 

@@ -134,13 +134,13 @@ impl LogGuard<'_> {
             }
             AdvanceOutcome::Reopen => {
                 namespace.shared.metrics.wal.anchor_failures_total.inc();
-                log = namespace.open_again().await?;
+                log = namespace.reopen_log().await?;
                 reopened = true;
             }
         }
         let view = namespace.publish(&log);
         self.keep(log);
-        namespace.prove(began_ms);
+        namespace.mark_proven(began_ms);
         Ok(CatchUpOutcome { view, reopened })
     }
 
@@ -156,7 +156,7 @@ impl LogGuard<'_> {
                 Ok(log)
             }
             None => {
-                let log = self.namespace.open_again().await?;
+                let log = self.namespace.reopen_log().await?;
                 // Writers read flushed documents through the view, so it must not lag this log.
                 self.namespace.publish(&log);
                 Ok(log)
@@ -211,7 +211,7 @@ impl Namespace {
     }
 
     /// Reopens the log.
-    pub(super) async fn open_again(&self) -> Result<Log> {
+    pub(super) async fn reopen_log(&self) -> Result<Log> {
         let opened = open_log(&self.shared, &self.wal, None).boxed().await;
         let log = opened.inspect_err(|error| self.note_stop(error))?;
         self.resume(&log.state)?;

@@ -32,13 +32,13 @@ impl Namespace {
     ///
     /// Objects are created before any state references them and deleted only after none does, so a missing object that a later
     /// state references is lost. Errors: as `refresh`. Cancel safe.
-    pub(crate) async fn gone(&self, error: Error) -> Result<MissingObject> {
+    pub(crate) async fn diagnose_missing(&self, error: Error) -> Result<MissingObject> {
         let newest = self.refresh().await?;
         Ok(classify_missing(error, &newest))
     }
 }
 
-/// Like `Namespace::gone`, given a view that was read after the object was found missing.
+/// Like `Namespace::diagnose_missing`, given a view that was read after the object was found missing.
 pub(crate) fn classify_missing(error: Error, newest: &Arc<View>) -> MissingObject {
     // Dropping a namespace deletes all its objects, and the newest state reports the drop.
     if newest.state.life != Lifecycle::Live {

@@ -17,11 +17,10 @@ use crate::error::Result;
 pub(crate) async fn while_proving<P, T>(
     proving: impl Future<Output = Result<P>>,
     is_same: impl Fn(&P) -> bool,
-    work: impl Future<Output = T>,
+    work: BoxFuture<'_, T>,
 ) -> Result<(P, Option<T>)> {
-    // Boxed because both futures are large and `select` moves them.
-    let (proving, work) = (Box::pin(proving), Box::pin(work));
-    match select(proving, work).await {
+    // Boxed because the future is large and `select` moves it.
+    match select(Box::pin(proving), work).await {
         Either::Left((newest, work)) => {
             let newest = newest?;
             let done = match is_same(&newest) {

@@ -16,7 +16,7 @@ pub(crate) async fn count_rows(namespace: &Arc<Namespace>) -> Result<(Arc<View>,
         }
         match namespace.live_totals(&view).await {
             Ok((rows, bytes)) => return Ok((view, rows, bytes)),
-            Err(error) if is_missing(&error) => match namespace.gone(error).await? {
+            Err(error) if is_missing(&error) => match namespace.diagnose_missing(error).await? {
                 MissingObject::Replaced(newest) => view = newest,
                 MissingObject::Lost(damage) => return Err(damage),
             },

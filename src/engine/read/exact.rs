@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures::future;
 use futures::stream::TryStreamExt;
 
-use super::near::{ClusteredPart, NearestQuery};
+use super::near_inputs::{ClusteredPart, NearestQuery};
 use super::segment::{SegmentTop, is_sparse};
 use super::source::Part;
 use crate::error::Result;

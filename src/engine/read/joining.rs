@@ -3,8 +3,9 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use super::joined::{self, JoinedParts};
-use super::near::ClusteredPart;
+use super::joined::JoinedParts;
+use super::joined_index;
+use super::near_inputs::ClusteredPart;
 use super::warmup::WarmupJob;
 use crate::error::Result;
 use crate::format::joined::{JoinedClusters, MEMBERS_BYTES};
@@ -174,7 +175,7 @@ impl Group {
             return Ok(());
         };
         let segments: Vec<SegmentReader> = segments.into_iter().map(|(reader, _)| reader).collect();
-        joined::keep(joint, &segments, attribute);
+        joined_index::keep(joint, &segments, attribute);
         if let Some(found) = found {
             shared.bucket.put(&key, found.into()).await?;
         }

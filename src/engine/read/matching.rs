@@ -51,7 +51,7 @@ pub(crate) async fn matching_ids(
     report: ReportDue,
 ) -> Result<(Vec<DocId>, bool)> {
     let live = namespace.live_rows(view).await?;
-    let source = Source::of(view, live, &namespace.shared);
+    let source = Source::new(view, live, &namespace.shared);
     let mut found = SmallestIds {
         ids: Vec::new(),
         most,

@@ -80,7 +80,7 @@ pub(super) fn merge_ordered(
 
 /// Merges by distance, fetching ids only for segment rows that can still win. Within a segment, ties are broken by row order,
 /// which is id order, so each segment's top-k suffices.
-pub(super) async fn merge_nearest(
+pub(super) async fn merge_nearest_with_ids(
     source: &Source,
     query: &BoundQuery,
     tail: TopK<(DocId, RowAddress), f64>,

@@ -15,10 +15,12 @@ mod explain_plan;
 mod explain_rows;
 mod fetch;
 mod joined;
+mod joined_index;
 mod joining;
 mod matching;
 mod merge;
 mod near;
+mod near_inputs;
 mod partial;
 mod recall;
 mod sample;
@@ -65,7 +67,7 @@ use crate::telemetry::Span;
 pub(crate) use self::count::count_rows;
 pub(crate) use self::fetch::stored_documents;
 #[cfg(test)]
-pub(crate) use self::joined::joined_index;
+pub(crate) use self::joined_index::joined_index;
 pub(crate) use self::matching::matching_ids;
 pub(crate) use self::sum::row_sum;
 
@@ -129,7 +131,7 @@ impl QueryRunner<'_> {
                 true => {
                     let text = error.message().to_owned();
                     let last = error.duplicate();
-                    match Box::pin(namespace.gone(error)).await? {
+                    match Box::pin(namespace.diagnose_missing(error)).await? {
                         MissingObject::Lost(damage) => damage,
                         MissingObject::Replaced(newest) if request.as_of.is_some() => {
                             return Err(not_retained(&namespace.name, view.seq, newest.seq));
@@ -185,7 +187,7 @@ impl QueryRunner<'_> {
         let n_left_out = degraded
             .as_ref()
             .map_or(0, |lost| lost.segments.len() as u64);
-        let source = Source::of(view, live, shared)
+        let source = Source::new(view, live, shared)
             .with_plan(self.request.plan)
             .with_target_recall(self.request.target_recall)
             .with_explanations(self.request.explain_rows);
@@ -243,7 +245,7 @@ impl QueryRunner<'_> {
     ) -> Result<FreshView<SpeculativeResult>> {
         let guess = namespace.view();
         let is_guess = |view: &Arc<View>| view.seq == guess.seq;
-        let early = pin!(self.run_speculatively(namespace, &guess));
+        let early = self.speculate(namespace, &guess);
         let (view, early) =
             while_proving(namespace.view_at(self.request.consistency), is_guess, early).await?;
         Ok(FreshView {
@@ -251,27 +253,22 @@ impl QueryRunner<'_> {
             early: early.flatten(),
         })
     }
-
-    /// Runs the request on an unverified view; `None` for `as_of` requests.
-    async fn run_speculatively(
-        &self,
-        namespace: &Arc<Namespace>,
-        guess: &Arc<View>,
-    ) -> Option<SpeculativeResult> {
-        match self.request.as_of {
-            None => Some(self.run_view(namespace, guess, &BTreeSet::new()).await),
-            Some(_) => None,
-        }
-    }
 }
 
 impl Speculation<SpeculativeResult> for QueryRunner<'_> {
+    /// Runs the request on an unverified view; `None` for `as_of` requests.
     fn speculate<'a>(
         &'a self,
         namespace: &'a Arc<Namespace>,
         guess: &'a Arc<View>,
     ) -> BoxFuture<'a, Option<SpeculativeResult>> {
-        self.run_speculatively(namespace, guess).boxed()
+        async move {
+            match self.request.as_of {
+                None => Some(self.run_view(namespace, guess, &BTreeSet::new()).await),
+                Some(_) => None,
+            }
+        }
+        .boxed()
     }
 }
 

@@ -9,6 +9,7 @@ use futures::future;
 use futures::stream::{self, StreamExt, TryStreamExt};
 
 use super::exact::{ROWS_LOOKED_UP_MAX, compare_part, rerank};
+use super::near_inputs::{ClusteredPart, INLINE_SCAN_BYTES, NearestQuery};
 use super::segment::{self, SegmentTop};
 use super::source::Part;
 use super::warmup::{Index, WarmupJob};
@@ -18,48 +19,16 @@ use crate::filter::Verdict;
 use crate::format::segment::VectorClusters;
 use crate::namespace::{SEGMENTS_AT_ONCE, of_segment};
 use crate::query::bind::BoundQuery;
-use crate::segment::{ClusterCodes, Codes, ResidentCodes};
+use crate::segment::{ClusterCodes, Codes};
 use crate::telemetry::Span;
-use crate::types::{AttrId, DistanceMetric};
+use crate::types::AttrId;
 use crate::vector::ivf::{
     ClusterBytes, ClusterProbe, Clusters, RowSlot, Search, SearchTarget, deviations,
 };
 use crate::vector::rabitq::CodeQuery;
 
-/// Maximum bytes of codes scanned on the calling task: about 150 microseconds, little more than two thread switches.
-pub(super) const INLINE_SCAN_BYTES: u64 = 2 << 20;
-
 /// Maximum bytes of codes fetched and held at a time, however many clusters a query probes.
 const CODES_AT_ONCE_BYTES: u64 = 16 << 20;
-
-/// A nearest-neighbour search: attribute, metric, query vector, k.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct NearestQuery<'a> {
-    pub(super) attribute: AttrId,
-    pub(super) metric: DistanceMetric,
-    pub(super) vector: &'a [f32],
-    pub(super) count: usize,
-    /// Whether to compare every matching vector.
-    pub(super) exact: bool,
-}
-
-/// A segment whose matching rows are to be searched by their codes.
-#[derive(Debug, Clone)]
-pub(super) struct ClusteredPart {
-    pub(super) part: Part,
-    pub(super) clusters: Arc<VectorClusters>,
-    /// The segment's codes, if fully resident.
-    pub(super) codes: Arc<ResidentCodes>,
-    pub(super) matching: usize,
-    /// Whether its codes are resident anyway, as part of a joined index.
-    pub(super) is_joined: bool,
-}
-
-impl ClusteredPart {
-    fn strategy(&self, wanted: NearestQuery<'_>) -> Strategy {
-        strategy(&self.clusters, self.matching, wanted.count)
-    }
-}
 
 /// Finds the nearest rows in segments. Errors: from the readers, naming the segment. Cancel safe.
 pub(super) async fn scan(
@@ -88,31 +57,38 @@ pub(super) async fn scan(
         return joined::search(joined, wanted).await;
     }
     // Boxed: this future is large and would be moved with every search.
-    let apart = Box::pin(search_apart(indexed, compared, wanted));
+    let unjoined = Box::pin(search_unjoined(indexed, compared, wanted));
     let (mut found, of_joined) =
-        future::try_join(apart, Box::pin(joined::search(joined, wanted))).await?;
+        future::try_join(unjoined, Box::pin(joined::search(joined, wanted))).await?;
     found.extend(of_joined);
     Ok(found)
 }
 
 /// Searches segments that are not joined: by their own codes, or by comparing all vectors.
-async fn search_apart(
+async fn search_unjoined(
     indexed: Vec<ClusteredPart>,
     mut compared: Vec<Part>,
     wanted: NearestQuery<'_>,
 ) -> Result<Vec<SegmentTop>> {
-    // Joined codes beat an exact scan however few rows match; per-segment codes do not.
-    let is_compared = |one: &ClusteredPart| one.strategy(wanted) == Strategy::ExactScan;
-    let (few, indexed): (Vec<ClusteredPart>, Vec<ClusteredPart>) =
-        indexed.into_iter().partition(is_compared);
-    compared.extend(few.into_iter().map(|one| one.part));
+    let (mut by_codes, mut by_row) = (Vec::new(), Vec::new());
+    for one in indexed {
+        match strategy(&one.clusters, one.matching, wanted.count) {
+            // Joined codes beat an exact scan however few rows match; per-segment codes do not.
+            Strategy::ExactScan => compared.push(one.part),
+            Strategy::CodesByRow => {
+                by_row.push(one.part.number);
+                by_codes.push(one);
+            }
+            Strategy::ProbeClusters => by_codes.push(one),
+        }
+    }
     let compared =
         stream::iter(compared).map(|part| async move { compare_part(&part, wanted).await });
     let compared = compared
         .buffered(SEGMENTS_AT_ONCE)
         .try_collect::<Vec<SegmentTop>>();
     let (mut compared, found) =
-        future::try_join(compared, search_readable(indexed, wanted)).await?;
+        future::try_join(compared, search_readable(by_codes, &by_row, wanted)).await?;
     compared.extend(found);
     Ok(compared)
 }
@@ -194,6 +170,7 @@ async fn open(
 /// Searches segments by their codes, falling back to an exact scan for a segment whose codes are unreadable.
 async fn search_readable(
     mut indexed: Vec<ClusteredPart>,
+    by_row: &[usize],
     wanted: NearestQuery<'_>,
 ) -> Result<Vec<SegmentTop>> {
     let mut found = Vec::new();
@@ -202,7 +179,7 @@ async fn search_readable(
         let span = Span::child("search.clusters");
         let error = match span
             .number("elacsym.segments", all.len())
-            .scope(search(&all, wanted))
+            .scope(search(&all, by_row, wanted))
             .await
         {
             Ok(more) => {
@@ -226,8 +203,10 @@ async fn search_readable(
     Ok(found)
 }
 
+/// Selects candidates by their codes and re-ranks them. `by_row` has the numbers of the segments to score row by row.
 async fn search(
     indexed: &Arc<[ClusteredPart]>,
+    by_row: &[usize],
     wanted: NearestQuery<'_>,
 ) -> Result<Vec<SegmentTop>> {
     let clusters = indexed.iter().map(|one| &*one.clusters.clusters);
@@ -246,7 +225,7 @@ async fn search(
     // Bytes of codes read per segment.
     let mut read = vec![0; indexed.len()];
     for (index, one) in (0..).zip(indexed.iter()) {
-        if one.strategy(wanted) == Strategy::CodesByRow {
+        if by_row.contains(&one.part.number) {
             read[index as usize] = score_rows(&mut search, index, one, wanted.attribute)
                 .await
                 .map_err(|error| of_segment(error, one.part.reader.segment()))?;

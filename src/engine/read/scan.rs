@@ -7,8 +7,9 @@ use futures::future;
 use futures::stream::{self, StreamExt, TryStreamExt};
 
 use super::fetch;
-use super::merge::{Winners, merge_nearest, merge_ordered};
+use super::merge::{Winners, merge_nearest_with_ids, merge_ordered};
 use super::near;
+use super::near_inputs::NearestQuery;
 use super::segment::{self, SegmentTop};
 use super::source::{self, Part, Source};
 use super::tail;
@@ -103,7 +104,7 @@ pub(super) async fn run(
     stats.by_codes = segments.iter().any(SegmentTop::is_by_codes);
     let (found, next) = match (tail, segments) {
         (tail::TailTop::Nearest(tail), segments) => {
-            let found = merge_nearest(source, query, tail, segments).await?;
+            let found = merge_nearest_with_ids(source, query, tail, segments).await?;
             (found, None)
         }
         (tail::TailTop::Ordered { best, order, .. }, segments) => {
@@ -126,7 +127,7 @@ async fn scan_segments(parts: Vec<(Part, Verdict)>, query: &BoundQuery) -> Resul
             vector,
             exact,
         } => {
-            let wanted = near::NearestQuery {
+            let wanted = NearestQuery {
                 attribute: *attribute,
                 metric: *metric,
                 vector,

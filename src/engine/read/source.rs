@@ -87,7 +87,7 @@ impl PartId {
 }
 
 impl Source {
-    pub(crate) fn of(view: &View, live: Arc<[Arc<RowMask>]>, shared: &NodeState) -> Self {
+    pub(crate) fn new(view: &View, live: Arc<[Arc<RowMask>]>, shared: &NodeState) -> Self {
         Self {
             schema: Arc::clone(&view.schema),
             tail: view.tail.clone(),

@@ -16,7 +16,7 @@ use crate::types::AttrId;
 /// Reads and checksums all documents visible in a view. Errors: from the readers. Cancel safe.
 pub(crate) async fn row_sum(namespace: &Arc<Namespace>, view: &View) -> Result<RowSum> {
     let live = namespace.live_rows(view).await?;
-    let source = Source::of(view, live, &namespace.shared);
+    let source = Source::new(view, live, &namespace.shared);
     let attributes = view.schema.attributes.values();
     let mut attrs: Vec<AttrId> = attributes.map(|attribute| attribute.id).collect();
     attrs.sort_unstable();

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::joined::PartialBuild;
+use super::joined_index::PartialBuild;
 use super::joining::{self, Group};
 use super::source::Source;
 use crate::error::Result;
@@ -77,7 +77,7 @@ pub(super) fn spawn_warmup(namespace: &Arc<Namespace>, source: &Source) {
         let (tasks, namespace) = (&namespace.shared.tasks, Arc::clone(namespace));
         tasks.spawn(async move {
             let shared = &namespace.shared;
-            let _turn = shared.warming.turn().await;
+            let _permit = shared.warming.acquire().await;
             let done = tokio::select! {
                 biased;
                 () = shared.shutdown.triggered() => Ok(()),

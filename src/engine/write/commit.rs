@@ -85,31 +85,23 @@ pub(super) async fn commit_group(
     .with_retry_after_ms(1_000))
 }
 
-/// Records the metrics of a group's commit, and gives each of its requests an outcome.
-pub(super) fn settle(
+/// Records the metrics of a group's commit, which failed if there is an `error`.
+pub(super) fn observe_commit(
     namespace: &Namespace,
-    committed: Result<Vec<Result<WriteOutcome>>>,
-    requests: &[WriteRequest],
+    error: Option<&Error>,
+    n_requests: usize,
     began_ms: u64,
-    span: &Span,
-) -> Vec<Result<WriteOutcome>> {
+) {
     let shared = &namespace.shared;
     let metrics = &shared.metrics.wal;
-    let outcome = match &committed {
-        Ok(_) => AppendOutcome::Committed,
-        Err(error) if error.kind() == ErrorKind::OutcomeUnknown => {
+    let outcome = match error {
+        None => AppendOutcome::Committed,
+        Some(error) if error.kind() == ErrorKind::OutcomeUnknown => {
             metrics.unknown_outcomes_total.inc();
             AppendOutcome::Unknown
         }
-        Err(_) => AppendOutcome::Failed,
+        Some(_) => AppendOutcome::Failed,
     };
     let elapsed_ms = shared.clock.monotonic_ms().saturating_sub(began_ms);
-    metrics.observe_append(outcome, elapsed_ms as f64 / 1_000.0, requests.len());
-    match committed {
-        Ok(outcomes) => outcomes,
-        Err(error) => {
-            span.fail(error.code().name());
-            requests.iter().map(|_| Err(error.duplicate())).collect()
-        }
-    }
+    metrics.observe_append(outcome, elapsed_ms as f64 / 1_000.0, n_requests);
 }

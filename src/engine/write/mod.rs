@@ -21,8 +21,8 @@ use std::sync::Arc;
 use tokio::sync::oneshot;
 
 use self::cast::write_with_casts;
-use self::commit::{commit_group, settle};
-use self::pressure::hold_back;
+use self::commit::{commit_group, observe_commit};
+use self::pressure::apply_backpressure;
 use crate::error::{Error, ErrorKind, Result};
 use crate::lsm::state::Lifecycle;
 use crate::lsm::{Entry, settings};
@@ -54,7 +54,9 @@ pub(crate) async fn write(
 async fn submit(namespace: &Arc<Namespace>, request: WriteRequest) -> Result<WriteOutcome> {
     let shared = &namespace.shared;
     namespace.touch();
-    Span::child("admission").scope(hold_back(namespace)).await?;
+    Span::child("admission")
+        .scope(apply_backpressure(namespace))
+        .await?;
     let (sender, answer) = oneshot::channel();
     let reply = WriteReply {
         sender,
@@ -85,7 +87,16 @@ async fn drain_queue(namespace: Arc<Namespace>) {
             let committed = span
                 .scope(commit_group(&namespace, &mut guard, &requests))
                 .await;
-            settle(&namespace, committed, &requests, began_ms, &span)
+            observe_commit(
+                &namespace,
+                committed.as_ref().err(),
+                requests.len(),
+                began_ms,
+            );
+            committed.unwrap_or_else(|error| {
+                span.fail(error.code().name());
+                requests.iter().map(|_| Err(error.duplicate())).collect()
+            })
         };
         drop(guard);
         for (reply, outcome) in replies.into_iter().zip(outcomes) {
@@ -106,5 +117,5 @@ pub(crate) async fn configure(
         batch,
         settings: settings.clone(),
     };
-    maintain::commit_alone(namespace, Lifecycle::Live, entry).await
+    maintain::commit_in_lifecycle(namespace, Lifecycle::Live, entry).await
 }

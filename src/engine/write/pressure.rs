@@ -56,7 +56,7 @@ fn wait_for_merges_ms(namespace: &Namespace) -> u64 {
 /// Delays or rejects a write, and requests a flush. Errors: `QuotaExceeded` at the limit.
 ///
 /// Commits request flushes too, but there are no commits while every write is rejected, e.g. after a restart.
-pub(super) async fn hold_back(namespace: &Arc<Namespace>) -> Result<()> {
+pub(super) async fn apply_backpressure(namespace: &Arc<Namespace>) -> Result<()> {
     let options = &namespace.shared.options;
     let tail_bytes = namespace.view().tail.memory_bytes;
     let pressure = pressure(tail_bytes, options.tail_slow_bytes, options.tail_max_bytes);

@@ -233,7 +233,7 @@ async fn namespace_that_an_older_version_half_restored_ends_after_all() {
     let half = engine.catalog.open_incarnation(&name(), id, 0).await;
     let half = half.expect("it opens");
     let undrop = |_| Entry::Undrop { record: None };
-    let undropped = maintain::commit_alone(&half, Lifecycle::Dropped, undrop).await;
+    let undropped = maintain::commit_in_lifecycle(&half, Lifecycle::Dropped, undrop).await;
     undropped.expect("a commit");
     // The unnamed log is dropped again, then reaped.
     assert_eq!(reap(&engine).await.waiting, 1);
@@ -252,7 +252,7 @@ async fn namespace_that_is_pinned_stays_until_it_is_not() {
         at: namespace.view().seq,
         owner: "a test".to_owned(),
     };
-    let pinned = maintain::commit_alone(&namespace, Lifecycle::Live, |_| pin.clone()).await;
+    let pinned = maintain::commit_in_lifecycle(&namespace, Lifecycle::Live, |_| pin.clone()).await;
     pinned.expect("a commit");
     engine.delete(&name()).await.expect("dropped");
     let n_keys = keys_of(&bucket, id).await.len();
@@ -261,7 +261,7 @@ async fn namespace_that_is_pinned_stays_until_it_is_not() {
     let ended = engine.catalog.open_incarnation(&name(), id, 0).await;
     let unpin = |_| Entry::Unpin { id: Id16(7) };
     let unpinned =
-        maintain::commit_alone(&ended.expect("it opens"), Lifecycle::Dropped, unpin).await;
+        maintain::commit_in_lifecycle(&ended.expect("it opens"), Lifecycle::Dropped, unpin).await;
     unpinned.expect("a commit");
     assert_eq!(reap(&engine).await.namespaces, 1);
     assert_eq!(keys_of(&bucket, id).await.len(), 2);

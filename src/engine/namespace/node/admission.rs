@@ -39,10 +39,10 @@ impl Admission {
     /// Acquires a permit for one query request. Cancel safe: no permit is taken.
     ///
     /// Errors, each with a retry delay: `QuotaExceeded` if the namespace is at its limit, `Unavailable` if the node is.
-    pub(crate) async fn turn(&self, name: &NamespaceName) -> Result<FairPermit> {
+    pub(crate) async fn acquire(&self, name: &NamespaceName) -> Result<FairPermit> {
         let key = xxh3_64(name.as_str().as_bytes());
-        let turn = self.turns.take(key).await;
-        turn.map_err(|none| self.refused(none, name).with_retry_after_ms(RETRY_AFTER_MS))
+        let permit = self.turns.take(key).await;
+        permit.map_err(|none| self.refused(none, name).with_retry_after_ms(RETRY_AFTER_MS))
     }
 
     fn refused(&self, none: Rejection, name: &NamespaceName) -> Error {

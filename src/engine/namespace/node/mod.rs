@@ -230,6 +230,6 @@ impl NodeState {
         let done = receiver
             .await
             .unwrap_or_else(|_| Err(Error::outcome_unknown("the task ended without a result")));
-        self.noted(done)
+        self.inspect_damage(done)
     }
 }

@@ -163,7 +163,10 @@ impl NodeState {
     }
 
     /// Records any corruption in `outcome` and passes it through.
-    pub(crate) fn noted<T>(self: &Arc<Self>, outcome: Result<T, Error>) -> Result<T, Error> {
+    pub(crate) fn inspect_damage<T>(
+        self: &Arc<Self>,
+        outcome: Result<T, Error>,
+    ) -> Result<T, Error> {
         if let Err(error) = &outcome {
             self.note_damage(error);
         }

@@ -80,7 +80,7 @@ impl Pass {
 
 impl Passes {
     /// Acquires a permit to load data into memory.
-    pub(crate) async fn turn(&self) -> Option<tokio::sync::SemaphorePermit<'_>> {
+    pub(crate) async fn acquire(&self) -> Option<tokio::sync::SemaphorePermit<'_>> {
         self.turns.acquire().await.ok()
     }
 
@@ -154,7 +154,7 @@ impl NodeState {
 
     /// Reads the files of a view: all indexes, then documents, as far as there is room.
     async fn bring(&self, view: &View, pass: &Pass) -> Result<()> {
-        let _turn = self.warming.turn().await;
+        let _permit = self.warming.acquire().await;
         for file in [SegmentFile::Index, SegmentFile::Documents] {
             for segment in view.segments.iter() {
                 let ready = pass.bytes_ready.load(Ordering::Relaxed);

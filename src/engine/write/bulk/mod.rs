@@ -65,7 +65,7 @@ pub(crate) async fn commit_run(
             .filter(|_| is_writable(state))
             .map(Entry::Write))
     };
-    if let Err(error) = maintain::commit_decided(namespace, receipt).await {
+    if let Err(error) = maintain::commit_with(namespace, receipt).await {
         tracing::warn!(namespace = %namespace.name, error = %error.chain(), "keys of a bulk load were not recorded");
     }
     maintain::put_manifest(namespace, &state).await;
