@@ -77,7 +77,7 @@ pub(super) async fn explain(
 ) -> Answer {
     let (mut body, _reservation) = sent.parse(&state, parse_query).await?;
     body.asked.explain = true;
-    let mut answers = state.engine.ask(&name, &body.asked).await?;
+    let mut answers = state.engine.query(&name, &body.asked).await?;
     let Some(SubqueryResult::Plan(plan_text)) = answers.found.pop() else {
         return Err(Error::internal("an explain query returned no plan").into());
     };

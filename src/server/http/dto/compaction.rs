@@ -5,8 +5,8 @@ use serde_json::Value;
 
 use super::fields::{Explicit, FromJson, Object, object};
 use super::json::{invalid, parse_object, wrong_type};
+use crate::engine::{Compaction, CompactionReport};
 use crate::error::Result;
-use crate::namespace::{Compaction, CompactionReport};
 use crate::runtime::Meter;
 use crate::types::settings::{MergeSettingsChange, SettingsChange};
 

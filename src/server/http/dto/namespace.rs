@@ -7,6 +7,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::Serialize;
 
 use super::full_text::FullTextConfig;
+use crate::engine::describe::{Description, NamespacePage};
 use crate::error::{Error, Result};
 use crate::types::{
     AttributeSchema, AttributeType, DistanceMetric, NamespaceName, NamespaceSchema,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use crate::namespace::describe::Stats;
+use crate::engine::describe::Stats;
 
 /// Storage statistics of a namespace.
 #[derive(Serialize)]
