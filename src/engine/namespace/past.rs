@@ -97,7 +97,8 @@ impl Namespace {
         if newest.state.life != Lifecycle::Live {
             return Ok(newest);
         }
-        if as_of.namespace.is_some_and(|other| other != self.id()) {
+        // Position 0 precedes the namespace.
+        if seq == WalSeq(0) || as_of.namespace.is_some_and(|other| other != self.id()) {
             return Err(not_retained(&self.name, seq, newest.seq));
         }
         if newest.seq == seq {

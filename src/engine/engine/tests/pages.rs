@@ -182,6 +182,11 @@ async fn state_of_the_past_is_read_from_the_log_by_a_node_that_never_had_it() {
     let future = reader.query(&name(), &at(all(), WalSeq(9_999))).await;
     let error = future.expect_err("it is not there yet");
     assert_eq!(error.code(), Code::AsOfNotReached);
+    let unborn = reader.query(&name(), &at(all(), WalSeq(0))).await;
+    assert_eq!(
+        unborn.expect_err("no such state").code(),
+        Code::StateNotRetained
+    );
 }
 
 #[tokio::test]
