@@ -298,13 +298,15 @@ async fn write_run(
         }
         Ok::<_, Error>(())
     };
-    let error = logged.await.err().map(|error| match error.row() {
-        // The row number refers to an earlier batch, not the caller's current one.
-        Some(_) => Error::invalid(format!(
-            "the schema changed during the load: {}",
-            error.message()
-        )),
-        None => error,
+    let error = logged.await.err().map(|error| {
+        // The caller must not take this for a refusal of its current batch, and go on with a gap.
+        match error.row().is_some() || error.kind() == ErrorKind::TooLarge {
+            true => Error::invalid(format!(
+                "the schema changed during the load: {}",
+                error.message()
+            )),
+            false => error,
+        }
     });
     RunOutcome {
         commits,

@@ -33,7 +33,7 @@ use crate::files::{Failure, Piece};
 use crate::runtime::Meter;
 use crate::runtime::clock::{sleep_ms, within_ms};
 use crate::types::document::{Document, RawValue, WriteBatch};
-use crate::types::{DistanceMetric, NamespaceSchema, WalSeq};
+use crate::types::{DistanceMetric, NamespaceSchema, WalSeq, limits};
 use options::LoadOptions;
 use source::{Load, Source, Step};
 
@@ -233,11 +233,11 @@ impl Loader<'_> {
             self.refuse(failure)?;
         }
         self.report.rows_replaced += piece.drop_replaced();
-        let mut n_refused = 0;
+        let (mut n_refused, mut rows_max) = (0, usize::MAX);
         while !piece.documents.is_empty() {
             let n_rows = match n_refused > SMALL_BATCH_AFTER {
                 true => SMALL_BATCH_ROWS.min(piece.documents.len()),
-                false => piece.documents.len(),
+                false => rows_max.min(piece.documents.len()),
             };
             let key = self.key.as_ref().map(|text| IdempotencyKey {
                 key: half_digest(&key_of(text, self.n_pieces, &piece.lines[..n_rows])),
@@ -249,6 +249,11 @@ impl Loader<'_> {
             {
                 Ok(()) => {
                     piece.lines.drain(..n_rows);
+                }
+                Err(error)
+                    if error.kind() == ErrorKind::TooLarge && n_rows > limits::WIDE_BATCH_ROWS =>
+                {
+                    rows_max = limits::WIDE_BATCH_ROWS;
                 }
                 Err(error) => {
                     let row = error.row();
