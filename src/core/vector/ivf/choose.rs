@@ -18,8 +18,6 @@ const SPREADS_TOWARDS: f32 = 0.35;
 /// Error bound of a centroid's estimated distance, in standard deviations. Swapping a cluster for a slightly farther one is
 /// harmless.
 const DEVIATIONS: f32 = 0.6;
-/// The same under a stop rule, whose last clusters rarely hold a neighbour.
-const DEVIATIONS_AT_STOP: f32 = 0.25;
 
 /// Number of centroid blocks scanned in order of distance.
 const BLOCKS_SORTED: usize = 32;
@@ -203,12 +201,11 @@ impl Ranking {
             NearestClusters::new(limits, self.n_taken),
             Vec::with_capacity(2 * BLOCK_ROWS),
         );
-        let deviations = limits.stop.map_or(DEVIATIONS, |_| DEVIATIONS_AT_STOP);
         for block in self.blocks(limits) {
             let at = block.number() as usize;
             let codes = &nested.scan[at * block_bytes..][..block_bytes];
             let reached = nearest.threshold + scorer.lead(nested.spreads[at]);
-            let survivors = query.survivors_within(deviations, codes, block.distance(), reached);
+            let survivors = query.survivors_within(DEVIATIONS, codes, block.distance(), reached);
             for bit in ones(survivors & !self.taken[at]) {
                 kernel::prefetch(code(at * BLOCK_ROWS + bit));
                 queue.push(at * BLOCK_ROWS + bit);
