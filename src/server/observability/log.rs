@@ -262,8 +262,8 @@ mod tests {
         for (filter, expected) in [
             ("info,elacsym::wal=debug", "wal"),
             ("elacsym::namespace=debug", "flush commit"),
-            ("elacsym::engine::flush=debug", "flush"),
-            ("elacsym::engine::write::commit=debug", "commit"),
+            ("elacsym::namespace::flush=debug", "flush"),
+            ("elacsym::namespace::write::commit=debug", "commit"),
             ("elacsym::http=debug", "http"),
             ("elacsym=debug,elacsym::namespace=off", "wal http"),
             (
