@@ -4,6 +4,7 @@
 //! not know: files on a disk, sockets, namespaces. Read `table/mod.rs` for CSV and `json.rs` for JSON; `text.rs` decodes the
 //! input of both. `columns.rs` handles Arrow and Parquet, `vectors.rs` NumPy.
 
+mod arrays;
 pub mod columns;
 pub mod declared;
 pub mod json;
