@@ -46,7 +46,7 @@ pub fn is_operator(name: &str) -> bool {
     name == FUZZY || operator(name).is_some()
 }
 
-/// Parses `filters`, in array syntax or as text (see [`parse_sql`]). Errors: see `parse_at`.
+/// Parses `filters`, in array syntax or as text (see `parse_sql`). Errors: see `parse_at`.
 pub fn parse(json: &Json) -> Result<Filter> {
     parse_at("filters", json)
 }
