@@ -2,6 +2,7 @@
 //!
 //! Spans reach an SDK thread through a bounded queue. A slow or unreachable collector loses spans but never delays requests.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -43,7 +44,7 @@ impl Export {
             .inspect_err(|error| tracing::warn!(error, "serving without traces"))
             .ok()?;
         let exporter = Exporter {
-            otlp,
+            otlp: Arc::new(otlp),
             runtime: Handle::current(),
             metrics: metrics.clone(),
             is_failing: AtomicBool::new(false),
@@ -119,7 +120,7 @@ fn resource(environment: &Environment) -> Resource {
 /// The OTLP exporter with counters, and one log line for each outage.
 #[derive(Debug)]
 struct Exporter {
-    otlp: opentelemetry_otlp::SpanExporter,
+    otlp: Arc<opentelemetry_otlp::SpanExporter>,
     runtime: Handle,
     metrics: TraceMetrics,
     is_failing: AtomicBool,
@@ -128,8 +129,15 @@ struct Exporter {
 impl SpanExporter for Exporter {
     async fn export(&self, batch: Vec<SpanData>) -> OTelSdkResult {
         let n_spans = batch.len() as u64;
-        // The SDK's thread has no runtime for sockets and timers.
-        let exported = self.runtime.block_on(self.otlp.export(batch));
+        // The SDK's thread has no runtime. A task is cancelled at shutdown, whereas a timer under `block_on` would panic.
+        let otlp = Arc::clone(&self.otlp);
+        let Ok(exported) = self
+            .runtime
+            .spawn(async move { otlp.export(batch).await })
+            .await
+        else {
+            return Ok(());
+        };
         let was_failing = self.is_failing.swap(exported.is_err(), Ordering::Relaxed);
         match exported {
             Ok(()) => self.metrics.exported.inc_by(n_spans),
@@ -144,6 +152,9 @@ impl SpanExporter for Exporter {
     }
 
     fn set_resource(&mut self, resource: &Resource) {
-        self.otlp.set_resource(resource);
+        // Called once, before any export shares the exporter.
+        if let Some(otlp) = Arc::get_mut(&mut self.otlp) {
+            otlp.set_resource(resource);
+        }
     }
 }
