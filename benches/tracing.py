@@ -8,6 +8,7 @@ Printed: the change against the first server, as the mean of the trials and two 
 import base64
 import contextlib
 import json
+import multiprocessing
 import random
 import socket
 import statistics
@@ -15,7 +16,6 @@ import struct
 import subprocess
 import sys
 import tempfile
-import threading
 import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
@@ -101,7 +101,8 @@ def change(ratios: list[float]) -> str:
 
 def main() -> None:
     with tempfile.TemporaryDirectory() as bucket, ThreadingHTTPServer(("127.0.0.1", 0), Sink) as sink:
-        threading.Thread(target=sink.serve_forever, daemon=True).start()
+        # A thread would take the interpreter's lock from the client.
+        multiprocessing.get_context("fork").Process(target=sink.serve_forever, daemon=True).start()
         with contextlib.ExitStack() as stack:
             server, rows = Server(stack, bucket, {}), [{"id": row, "vector": vector(row)} for row in range(ROWS)]
             server.ask([request("/v2/namespaces/b", {"upsert_rows": rows, "distance_metric": "euclidean_squared"})])
