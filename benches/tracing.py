@@ -86,7 +86,10 @@ def trial(bucket: str, collector: str, names: list[str]) -> dict[str, tuple[floa
             )
             for name in random.sample(names, len(names))
         }
+        # Sampled by their caller, these open the exporter's connection and go once round its queue before the timing.
+        sampled = [query.replace(b"host:", b"traceparent: 00-%032x-%016x-01\r\nhost:" % (1, 1)) for query in queries]
         for server in [*servers.values()] * 2:
+            server.ask(sampled, 10)
             server.ask(queries, 150)
         wall, cpu = dict.fromkeys(names, 0.0), {name: server.cpu_seconds() for name, server in servers.items()}
         for _ in range(BURSTS):
