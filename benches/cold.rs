@@ -49,7 +49,6 @@ const ROUNDS: u64 = 15;
 const QUERY: &str = "/v2/namespaces/bench/query";
 
 fn main() {
-    elacsym::runtime::allocator::configure();
     let rows = std::env::args()
         .skip(1)
         .find_map(|argument| argument.parse().ok());

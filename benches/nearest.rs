@@ -28,7 +28,6 @@ use elacsym::types::{DocId, NamespaceName};
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() {
-    elacsym::runtime::allocator::configure();
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let [bucket, namespace, ..] = &arguments[..] else {
         println!("SKIPPED nearest: benches/run vectors FOLDER starts it with a bucket");

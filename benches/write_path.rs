@@ -42,7 +42,6 @@ const WRITERS: usize = 64;
 const WRITER_ROWS: usize = 400;
 
 fn main() {
-    elacsym::runtime::allocator::configure();
     let base = std::env::var("ELACSYM_TEST_BENCH_DIR").unwrap_or_else(|_| ".".to_owned());
     let folder = tempfile::tempdir_in(base).expect("a folder to measure on");
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");

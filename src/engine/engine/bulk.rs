@@ -13,6 +13,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::format::segment::SegmentDraft;
 use crate::maintain::{self, MergePause};
 use crate::namespace::IdempotencyKey;
+use crate::runtime::allocator;
 use crate::runtime::clock::{sleep_ms, within_ms};
 use crate::store::StoreKind;
 use crate::telemetry::Span;
@@ -24,9 +25,9 @@ use crate::write::{self, Batch, Run, bind};
 /// shuffled ids, the allocator's reserve included.
 const MEMORY_TIMES: u64 = 6;
 /// Bytes of the first runs on a local directory, where a commit costs no round trips and larger runs are no faster.
-const LOCAL_RUN_BYTES: u64 = 14 << 20;
+const LOCAL_RUN_BYTES: u64 = 12 << 20;
 /// Later runs are this fraction of the load so far, so that a large load leaves fewer segments to merge.
-const LOCAL_RUN_ONE_IN: u64 = 32;
+const LOCAL_RUN_ONE_IN: u64 = 40;
 /// Time in which a run has to fill, milliseconds. The rest of a slower load is logged, so that it holds up neither merges nor
 /// other loads.
 const RUN_AGE_MS: u64 = 20_000;
@@ -167,7 +168,10 @@ impl BulkLoad {
         let (schema, documents) = (Arc::clone(&state.schema), Arc::clone(batch));
         let bound = shared
             .compute
-            .run(move || bind::bind(&schema, &documents))
+            .run(move || {
+                allocator::purge();
+                bind::bind(&schema, &documents)
+            })
             .await??;
         if bound.schema_changed {
             return Ok(false);

@@ -1,16 +1,11 @@
-//! Allocator tuning: returns freed memory to the OS promptly, and uses huge pages only for long-lived indexes.
+//! Allocator tuning: an early purge for bulk loads, and huge pages for long-lived indexes.
 #![allow(unsafe_code)]
 
-use libmimalloc_sys::{mi_option_set_default, mi_option_t};
-
-/// `mi_option_purge_delay` from `mimalloc.h`, which the bindings do not export.
-const PURGE_DELAY: mi_option_t = 15;
-
-/// Makes mimalloc purge freed memory after 10 ms, unless `MIMALLOC_PURGE_DELAY` is set. The default of one second
-/// nearly doubles memory use during a load. Call before spawning threads.
-pub fn configure() {
-    // SAFETY: takes plain numbers, and checks the option's range.
-    unsafe { mi_option_set_default(PURGE_DELAY, 10) };
+/// Returns mimalloc's freed memory to the OS at once. By itself mimalloc keeps it for a second, which saves page faults but nearly
+/// doubles the memory of a bulk load.
+pub fn purge() {
+    // SAFETY: thread safe, and touches no live allocation.
+    unsafe { libmimalloc_sys::mi_collect(true) };
 }
 
 /// Moves a randomly accessed array into transparent huge pages to avoid most TLB misses. Best effort; as slow as a copy.
@@ -44,13 +39,6 @@ pub fn use_huge_pages(_array: &[u8]) {}
 
 #[cfg(test)]
 mod tests {
-    #[test]
-    fn purge_delay_is_the_option_whose_default_is_a_second() {
-        // SAFETY: takes a plain number.
-        let found = unsafe { libmimalloc_sys::mi_option_get(super::PURGE_DELAY) };
-        assert_eq!(found, 1_000);
-    }
-
     #[test]
     fn huge_pages_leave_an_array_and_its_neighbours_unchanged() {
         let bytes = || (0..5 << 20).map(|at| (at % 251) as u8);

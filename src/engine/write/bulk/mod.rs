@@ -14,7 +14,7 @@ use crate::lsm::state::Lifecycle;
 use crate::lsm::{ApplyOutcome, DeletionUpdate, Entry, State};
 use crate::maintain::{self, ClaimOutcome};
 use crate::namespace::{AppendAttempt, Log, Namespace, SegmentDeletes, View, of_segment};
-use crate::runtime::FailPoint;
+use crate::runtime::{FailPoint, allocator};
 use crate::telemetry::Span;
 use crate::types::document::WriteOutcome;
 
@@ -24,7 +24,10 @@ pub(crate) use self::run::{Batch, Run};
 pub(crate) async fn draft_segment(namespace: &Namespace, run: &Arc<Run>) -> Result<SegmentDraft> {
     let clusters = maintain::clusters_to_share(namespace, &namespace.view(), run.n_rows()).await;
     let run = Arc::clone(run);
-    let draft = move || SegmentDraft::new(&run.rows()?, &run.schema, &clusters);
+    let draft = move || {
+        allocator::purge();
+        SegmentDraft::new(&run.rows()?, &run.schema, &clusters)
+    };
     namespace.shared.compute.run_background(draft).await?
 }
 
@@ -86,7 +89,10 @@ async fn upload_and_commit(
 ) -> Result<Arc<State>> {
     let claim = view.seq;
     let schema = namespace.shared.options.stored(&view.schema);
-    let seal = move || draft.seal(&schema, claim.next());
+    let seal = move || {
+        allocator::purge();
+        draft.seal(&schema, claim.next())
+    };
     let sealed = namespace.shared.compute.run_background(seal).await??;
     let entry = Entry::Flush {
         claim,
