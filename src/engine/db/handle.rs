@@ -105,7 +105,8 @@ impl Namespace {
 
     /// Upserts any number of documents in bounded memory and returns their count. The last document with an id wins.
     ///
-    /// Not atomic: an error leaves a prefix of the documents written. Types are inferred from the first batch that has a value.
+    /// Not atomic: an error leaves a prefix of the documents written, which can end before the document that it names.
+    /// Types are inferred from the first batch that has a value.
     pub async fn load(&self, documents: impl IntoIterator<Item: Into<Document>>) -> Result<u64> {
         self.try_load(documents.into_iter().map(Ok::<_, Infallible>))
             .await
@@ -123,8 +124,8 @@ impl Namespace {
         let (engine, name) = self.target()?;
         let mut bulk = BulkLoad::new(engine, &name);
         let written = load::write_batches(&mut bulk, documents).await;
-        let flushed = bulk.flush().await;
-        written.and_then(|count| flushed.map(|()| count))
+        // A failed flush concerns earlier documents than any other error.
+        bulk.flush().await.and(written)
     }
 
     /// Runs a query and returns the hits, best first.
