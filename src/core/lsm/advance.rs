@@ -69,7 +69,8 @@ impl Advance {
 
     /// Applies a slot that was read and returns the next step.
     ///
-    /// Errors: `Corrupted` if the slot is not the requested one or violates an invariant.
+    /// Errors: `Corrupted` if the slot is not the requested one or violates an invariant. The error stands only if
+    /// [`Self::anchor`] still holds afterwards: behind a truncation, void slots and leftover ones do not fit together.
     pub fn found(
         &mut self,
         header: &SlotHeader,
@@ -88,6 +89,11 @@ impl Advance {
             AdvanceEvent::Missing { fresh: false } => AdvanceStep::CheckAnchor(self.old_anchor),
             AdvanceEvent::AnchorBroken => AdvanceStep::Reopen,
         }
+    }
+
+    /// The anchor that proves the slots read so far.
+    pub fn anchor(&self) -> Anchor {
+        self.old_anchor
     }
 
     /// The state reached; to be adopted only after `Current`.

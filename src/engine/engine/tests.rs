@@ -47,6 +47,7 @@ mod tools;
 mod types;
 mod usage;
 mod vectors;
+mod void;
 mod writes;
 mod written;
 

@@ -201,7 +201,13 @@ pub(crate) async fn load_tail(wal: &Wal, base: State) -> Result<TailLoad> {
         tail: Tail::default(),
         proof: Proof::default(),
     };
-    log.adopt(state, &slots)?;
+    if let Err(error) = log.adopt(state, &slots) {
+        // Behind a truncation, a void slot may hold rows of another schema.
+        return match wal.anchor_holds(oldest).await? {
+            true => Err(error),
+            false => Ok(TailLoad::Lacks(anchored(oldest, log.state.next_slot()))),
+        };
+    }
     let any = !slots.is_empty();
     Ok(TailLoad::Is(Box::new(log), TailAnchor { oldest, any }))
 }

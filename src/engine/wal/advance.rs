@@ -47,14 +47,17 @@ impl Wal {
         loop {
             step = match step {
                 AdvanceStep::ReadSlot { slot } => match self.find_slot(slot).await? {
-                    ReadSlot::Found(slot) => {
-                        let found = advance.found(&slot.header, &slot.entry);
-                        let (applied, next) = found.map_err(|error| {
-                            error.with_fact(Fact::Object(path::slot(self.id, slot.header.slot)))
-                        })?;
-                        adopted.push((*slot, applied));
-                        next
-                    }
+                    ReadSlot::Found(slot) => match advance.found(&slot.header, &slot.entry) {
+                        Ok((applied, next)) => {
+                            adopted.push((*slot, applied));
+                            next
+                        }
+                        Err(error) if self.anchor_holds(advance.anchor()).await? => {
+                            let key = path::slot(self.id, slot.header.slot);
+                            return Err(error.with_fact(Fact::Object(key)));
+                        }
+                        Err(_) => advance.step(AdvanceEvent::AnchorBroken),
+                    },
                     ReadSlot::Missing { store_date } => {
                         missing_date = store_date;
                         let fresh = self.is_fresh(proof, store_date);
