@@ -5,8 +5,8 @@ use super::tree::{crate_of, is_shipped, is_test_file, module_of};
 
 /// Modules whose results depend only on their arguments.
 const PURE: &[&str] = &[
-    "error", "types", "config", "rows", "vector", "filter", "index", "lsm", "query", "format",
-    "text",
+    "sequence", "error", "types", "config", "rows", "vector", "filter", "index", "lsm", "query",
+    "format", "text",
 ];
 
 /// Names banned from pure modules: IO, clocks, randomness, the environment.

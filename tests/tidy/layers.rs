@@ -136,10 +136,12 @@ pub(crate) fn check_impls(files: &Tree) -> Vec<String> {
 /// Top-level modules that `code` names, with their lines: `crate::a`, `crate::{a, b}`, `super::..::a`.
 fn named_modules<'a>(path: &str, code: &'a str) -> Vec<(&'a str, usize)> {
     let mut found = Vec::new();
-    for at in words(code, "crate") {
-        if let Some(rest) = code[at + "crate".len()..].strip_prefix("::") {
-            let line = line_of(code, at);
-            found.extend(first_names(rest).into_iter().map(|name| (name, line)));
+    for root in ["crate", "elacsym_core", "elacsym_engine"] {
+        for at in words(code, root) {
+            if let Some(rest) = code[at + root.len()..].strip_prefix("::") {
+                let line = line_of(code, at);
+                found.extend(first_names(rest).into_iter().map(|name| (name, line)));
+            }
         }
     }
     for at in words(code, "super") {
@@ -272,4 +274,10 @@ fn impl_outside_the_defining_module_is_found() {
         check_impls(&files),
         [r#"src/engine/wal/append.rs:2: `impl Bucket` belongs in {"segment", "store"}"#]
     );
+}
+
+#[test]
+fn import_by_the_name_of_another_crate_is_found() {
+    let text = "use elacsym_engine::store::Bucket;\nuse elacsym_core::{lsm, types};\n";
+    assert_eq!(check_imports("src/server/http/mod.rs", text).len(), 2);
 }
