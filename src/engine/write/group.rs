@@ -85,6 +85,8 @@ pub(super) struct Draft<'a> {
     newest: RowMap<DocId, NewestVersion>,
     keyed: Vec<(usize, KeyedRequest)>,
     n_requests: usize,
+    /// Rows of `batches`.
+    n_rows: usize,
     authors: Authors,
 }
 
@@ -105,6 +107,7 @@ impl<'a> Draft<'a> {
             newest: RowMap::default(),
             keyed: Vec::new(),
             n_requests: 0,
+            n_rows: 0,
             authors: Authors::default(),
         }
     }
@@ -192,18 +195,14 @@ impl<'a> Draft<'a> {
             outcome,
         } = changes;
         // All rows of a group are padded to its last schema. Half of the frame is left for ids, text and lists.
-        let n_rows = self
-            .batches
-            .iter()
-            .chain(&batches)
-            .map(RecordBatch::num_rows)
-            .sum();
+        let n_rows = self.n_rows + batches.iter().map(RecordBatch::num_rows).sum::<usize>();
         if !self.batches.is_empty()
             && rows::padded_bytes(&bound.schema, n_rows) > limits::FRAME_BYTES_MAX / 2
         {
             let message = "the write does not fit one commit with concurrent writes: send it again";
             return Err(Error::unavailable(message).with_retry_after_ms(100));
         }
+        self.n_rows = n_rows;
         self.newest.extend(newest);
         self.batches.extend(batches);
         self.authors.note_batches(self.batches.len());

@@ -129,7 +129,7 @@ fn entry_of_requests_without_keys_names_nobody() {
 }
 
 #[test]
-fn sparse_rows_that_no_frame_holds_are_refused_alone_and_deferred_in_a_group() {
+fn sparse_rows_that_no_frame_holds_are_refused_alone_and_retryable_in_a_group() {
     let sparse = |rows: i64, attributes: i64| {
         let document = |id| Document {
             id: RawValue::Int(id),
