@@ -4,7 +4,7 @@ use super::clusters::Clusters;
 use super::cutoff::{SortKey, partition};
 use super::graph::{Graph, Walk};
 use super::index::Cluster;
-use super::scan::ones;
+use super::scan::{ClusterBytes, ones};
 use super::stop::StopRule;
 use crate::vector::kernel::{self, distance_squared};
 use crate::vector::rabitq::{BLOCK_ROWS, CodeQuery, ROUNDING, RowCodeBits, scan_bytes, step};
@@ -18,6 +18,8 @@ const SPREADS_TOWARDS: f32 = 0.35;
 /// Error bound of a centroid's estimated distance, in standard deviations. Swapping a cluster for a slightly farther one is
 /// harmless.
 const DEVIATIONS: f32 = 0.6;
+/// Clusters found, beyond which a tapered search drops that error bound: the clusters at its limit rarely hold a neighbour.
+const CAUTIOUS_MAX: usize = 48;
 
 /// Number of centroid blocks scanned in order of distance.
 const BLOCKS_SORTED: usize = 32;
@@ -201,11 +203,21 @@ impl Ranking {
             NearestClusters::new(limits, self.n_taken),
             Vec::with_capacity(2 * BLOCK_ROWS),
         );
-        for block in self.blocks(limits) {
+        let codes =
+            |block: &SortKey| &nested.scan[block.number() as usize * block_bytes..][..block_bytes];
+        let mut blocks = self.blocks(limits).into_iter().peekable();
+        while let Some(block) = blocks.next() {
+            if let Some(next) = blocks.peek() {
+                ClusterBytes::prefetch(codes(next));
+            }
             let at = block.number() as usize;
-            let codes = &nested.scan[at * block_bytes..][..block_bytes];
             let reached = nearest.threshold + scorer.lead(nested.spreads[at]);
-            let survivors = query.survivors_within(DEVIATIONS, codes, block.distance(), reached);
+            let survivors = query.survivors_within(
+                nearest.deviations(),
+                codes(&block),
+                block.distance(),
+                reached,
+            );
             for bit in ones(survivors & !self.taken[at]) {
                 kernel::prefetch(code(at * BLOCK_ROWS + bit));
                 queue.push(at * BLOCK_ROWS + bit);
@@ -234,7 +246,7 @@ impl Ranking {
             .map(|(mean, block)| SortKey::new(*mean, block));
         let is_open = |block: &SortKey| self.taken[block.number() as usize] != u64::MAX;
         let mut blocks: Vec<SortKey> = blocks.filter(is_open).collect();
-        if limits.distance.is_infinite() || limits.stop.is_some_and(|(stop, _)| stop.taper > 0.0) {
+        if limits.distance.is_infinite() || limits.stop.is_some() {
             let sorted = blocks.len().min(BLOCKS_SORTED).min(limits.blocks);
             if sorted < blocks.len() {
                 blocks.select_nth_unstable(sorted);
@@ -277,6 +289,14 @@ impl NearestClusters {
         }
     }
 
+    /// The error bound for the scan codes of further centroids.
+    fn deviations(&self) -> f32 {
+        match self.stop.is_some() && self.kept.len() > CAUTIOUS_MAX {
+            true => 0.0,
+            false => DEVIATIONS,
+        }
+    }
+
     #[inline]
     fn extend(&mut self, clusters: impl Iterator<Item = SortKey>) {
         let (known, bound) = (self.kept.len(), SortKey::new(self.threshold, 0));
@@ -293,8 +313,8 @@ impl NearestClusters {
 
     /// Lowers the threshold: a cluster farther than most of `kept` ranks after them, so the limit for that rank applies.
     fn apply_stop_rule(&mut self) {
-        if let Some((stop, farthest)) = self.stop.filter(|(stop, _)| stop.taper > 0.0) {
-            let rank = 3 * self.kept.len() / 4;
+        if let Some((stop, farthest)) = self.stop {
+            let rank = 2 * self.kept.len() / 3;
             let distance = self.kept.select_nth_unstable(rank).1.distance();
             self.threshold = self
                 .threshold

@@ -220,7 +220,7 @@ impl Search {
             let distance = stop.limit(n_selected + 1, shortlist.threshold());
             Limits {
                 distance,
-                stop: Some((stop, shortlist.threshold())),
+                stop: (stop.taper > 0.0).then_some((stop, shortlist.threshold())),
                 ..Limits::most(
                     left.min(ranking.step(|rank| stop.limit(rank, shortlist.threshold()))),
                 )

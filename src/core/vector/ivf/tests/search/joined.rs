@@ -161,19 +161,18 @@ fn search_in_memory_looks_into_fewer_clusters_and_keeps_the_target_recall() {
                     false => search.clusters(),
                 };
                 while let Some(near) = next(&mut search) {
-                    for near in near {
-                        if search.may_improve(&near) {
-                            *looked_at += 1;
-                            search.scan_cluster(&near, &joint.bytes(near.cluster as usize), None);
-                        }
-                    }
+                    *looked_at += search.scan_clusters(
+                        &near,
+                        |cluster| joint.bytes(cluster),
+                        ScanFilter::All,
+                    );
                 }
                 let found = search.finish().into_iter();
                 let found: Vec<Row> = found.map(|found| joint.row(found.row)).collect();
                 *hits += expected.iter().filter(|row| found.contains(row)).count();
             }
         }
-        let told = format!("{metric:?}: {looked_at:?} clusters, {hits:?} found");
+        let told = format!("{metric:?}: {looked_at:?} bytes, {hits:?} found");
         assert!(looked_at[1] < looked_at[0], "{told}");
         let all = 10 * ROWS.div_ceil(200);
         assert!(hits[1] as f64 >= (1.0 - MISSED) * all as f64, "{told}");
