@@ -10,7 +10,7 @@ use opentelemetry::KeyValue;
 use opentelemetry_otlp::tonic_types::transport::ClientTlsConfig;
 use opentelemetry_otlp::{Protocol, WithExportConfig, WithTonicConfig};
 use opentelemetry_sdk::Resource;
-use opentelemetry_sdk::error::OTelSdkResult;
+use opentelemetry_sdk::error::{OTelSdkError, OTelSdkResult};
 use opentelemetry_sdk::resource::{EnvResourceDetector, TelemetryResourceDetector};
 use opentelemetry_sdk::trace::{SdkTracerProvider, SpanData, SpanExporter};
 use tokio::runtime::Handle;
@@ -131,12 +131,11 @@ impl SpanExporter for Exporter {
         let n_spans = batch.len() as u64;
         // The SDK's thread has no runtime. A task is cancelled at shutdown, whereas a timer under `block_on` would panic.
         let otlp = Arc::clone(&self.otlp);
-        let Ok(exported) = self
-            .runtime
-            .spawn(async move { otlp.export(batch).await })
-            .await
-        else {
-            return Ok(());
+        let task = self.runtime.spawn(async move { otlp.export(batch).await });
+        let exported = match task.await {
+            Ok(exported) => exported,
+            Err(error) if error.is_cancelled() => return Ok(()),
+            Err(error) => Err(OTelSdkError::InternalFailure(error.to_string())),
         };
         let was_failing = self.is_failing.swap(exported.is_err(), Ordering::Relaxed);
         match exported {
