@@ -1,7 +1,6 @@
 //! The log's hash chain: each slot records its predecessor's hash, which makes history tamper-evident.
 
 use super::entry::SlotHeader;
-pub use super::types::Link;
 use crate::error::{Error, Result};
 use crate::types::SlotHash;
 

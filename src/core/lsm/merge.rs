@@ -13,7 +13,7 @@ use std::sync::Arc;
 use super::entry::ClaimKind;
 use super::segment::{Segment, SegmentId};
 use super::state::{ApplyOutcome, State};
-pub use super::types::MergeInput;
+use super::types::MergeInput;
 use crate::types::WalSeq;
 
 impl State {

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::entry::{ClaimKind, Id16, KeyedRequest};
 use super::segment::{Segment, SegmentId};
 use super::settings;
-pub use super::types::Rotation;
+use super::types::Rotation;
 use crate::types::settings::Settings;
 use crate::types::{NamespaceSchema, Nonce, ObjectRef, SlotHash, SlotName, Timestamp, WalSeq};
 

@@ -315,6 +315,9 @@ pub enum FuseBy {
     Scores,
 }
 
+/// The default constant of reciprocal rank fusion, added to each rank.
+pub const RANK_CONSTANT: f64 = 60.0;
+
 /// Parameters for fusing subquery results into one list.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Fuse {

@@ -101,6 +101,9 @@ impl From<&Json> for Literal {
             scalar => crate::filter::raw(scalar),
         };
         match json {
+            Json::Array(items) if items.iter().all(Json::is_number) => {
+                Self(crate::filter::raw(json))
+            }
             Json::Array(items) => items.iter().map(element).map(Self).collect(),
             Json::Object(fields) => {
                 let entries = fields

@@ -4,12 +4,10 @@ use super::{Filter, Literal};
 use crate::error::{Error, Result};
 use crate::query::request::{
     self, Aggregate, Consistency, Fold, Fuse, FuseBy, Include, OrderKey, Paging, QueryRequest,
-    RankBy, ScoreExpr, Subquery,
+    RANK_CONSTANT, RankBy, ScoreExpr, Subquery,
 };
 
 const DEFAULT_LIMIT: usize = 10;
-/// The customary constant of reciprocal rank fusion.
-const RANK_CONSTANT: f64 = 60.0;
 
 /// Ranks by the distance of a vector attribute from `vector`: approximate nearest-neighbour search.
 pub fn nearest(attribute: &str, vector: &[f32]) -> Query {

@@ -93,7 +93,7 @@ impl BulkLoad {
 
     /// Validates a batch, and buffers or commits it.
     ///
-    /// Errors: `InvalidRequest` with the detail `row` for a row of this batch, after which the load can continue; otherwise as
+    /// Errors: `InvalidRequest` with `Fact::Row`, or `TooLarge`, for this batch, after which the load can continue; otherwise as
     /// [`Engine::write`], possibly for an earlier batch. Cancellation ends the load with a prefix of its batches written.
     pub async fn write(
         &mut self,

@@ -235,10 +235,7 @@ impl Loader<'_> {
         self.report.rows_replaced += piece.drop_replaced();
         let (mut n_refused, mut rows_max) = (0, usize::MAX);
         while !piece.documents.is_empty() {
-            let n_rows = match n_refused > SMALL_BATCH_AFTER {
-                true => SMALL_BATCH_ROWS.min(piece.documents.len()),
-                false => rows_max.min(piece.documents.len()),
-            };
+            let n_rows = rows_max.min(piece.documents.len());
             let key = self.key.as_ref().map(|text| IdempotencyKey {
                 key: half_digest(&key_of(text, self.n_pieces, &piece.lines[..n_rows])),
                 body: digest,
@@ -261,6 +258,9 @@ impl Loader<'_> {
                         return Err(error);
                     };
                     n_refused += 1;
+                    if n_refused > SMALL_BATCH_AFTER {
+                        rows_max = SMALL_BATCH_ROWS;
+                    }
                     piece.documents.remove(row);
                     let line = piece.lines.remove(row);
                     // The line number already identifies the row.

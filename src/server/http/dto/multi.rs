@@ -8,7 +8,7 @@ use super::limit::{CountOr, RowCount};
 use super::options::QueryOptions;
 use super::subquery::{SingleQuery, reject_unknown};
 use crate::error::{Error, Result};
-use crate::query::request::{Consistency, Fuse, FuseBy, Paging, RankBy, Subquery};
+use crate::query::request::{Consistency, Fuse, FuseBy, Paging, RANK_CONSTANT, RankBy, Subquery};
 use crate::types::limits;
 
 const QUERIES: &str = "queries";
@@ -77,9 +77,6 @@ impl<'a> FromJson<'a> for Queries<'a> {
         Ok(Self(queries))
     }
 }
-
-/// The default RRF constant, added to each rank.
-const RANK_CONSTANT: f64 = 60.0;
 
 /// Parses the subqueries in `queries`, which share `consistency` and `allow_degraded`.
 ///
