@@ -5,7 +5,10 @@
 /// doubles the memory of a bulk load.
 pub fn purge() {
     // SAFETY: thread safe, and touches no live allocation.
-    unsafe { libmimalloc_sys::mi_collect(true) };
+    #[cfg(feature = "mimalloc")]
+    unsafe {
+        libmimalloc_sys::mi_collect(true)
+    };
 }
 
 /// Moves a randomly accessed array into transparent huge pages to avoid most TLB misses. Best effort; as slow as a copy.
