@@ -6,6 +6,7 @@
 
 pub mod metrics;
 mod sampler;
+mod scope;
 mod trace;
 
 #[cfg(test)]

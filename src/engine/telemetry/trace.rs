@@ -9,7 +9,6 @@ use std::sync::OnceLock;
 
 use futures::future::Either;
 use http::{HeaderMap, HeaderName};
-use opentelemetry::context::{FutureExt, WithContext};
 use opentelemetry::propagation::TextMapPropagator;
 use opentelemetry::trace::{
     Link, SpanBuilder, SpanContext, SpanKind, SpanRef, Status, TraceContextExt, TracerProvider,
@@ -21,6 +20,7 @@ use opentelemetry_sdk::trace::{Config, SdkTracer, SdkTracerProvider, TracerProvi
 use parking_lot::Mutex;
 
 use super::sampler::HeadSampler;
+use super::scope::{self, Scope};
 
 static TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
 
@@ -48,8 +48,10 @@ impl Span {
         let Some((_, sampler)) = TRACER.get() else {
             return Self::default();
         };
+        // Comparing a few names is faster than hashing one.
         let caller = headers
-            .contains_key(&TRACEPARENT)
+            .keys()
+            .any(|name| name == TRACEPARENT)
             .then(|| TraceContextPropagator::new().extract(&HeaderExtractor(headers)));
         let caller = caller.filter(Context::has_active_span);
         if caller.is_none() && !sampler.samples_root() {
@@ -108,22 +110,23 @@ impl Span {
     }
 
     /// The current span, for a task or a queue.
+    #[inline]
     pub fn current() -> Self {
-        Self(
-            TRACER
-                .get()
-                .map(|_| Context::current())
-                .filter(Context::has_active_span),
-        )
+        Self(scope::current())
     }
 
-    #[inline]
+    #[inline(always)]
     fn below_current(name: &'static str, kind: SpanKind) -> Self {
-        match TRACER.get().is_some() && Context::map_current(is_sampled) {
-            true => Self::start(
-                SpanBuilder::from_name(name).with_kind(kind),
-                &Context::current(),
-            ),
+        match scope::current() {
+            None => Self::default(),
+            Some(parent) => Self::below(parent, name, kind),
+        }
+    }
+
+    #[cold]
+    fn below(parent: Context, name: &'static str, kind: SpanKind) -> Self {
+        match is_sampled(&parent) {
+            true => Self::start(SpanBuilder::from_name(name).with_kind(kind), &parent),
             false => Self::default(),
         }
     }
@@ -140,10 +143,10 @@ impl Span {
 
     /// Makes this the current span while a future is polled. Large futures are best passed pinned.
     #[inline]
-    pub fn scope<F: Future>(&self, future: F) -> Either<F, WithContext<F>> {
+    pub fn scope<F: Future>(&self, future: F) -> Either<F, Scope<F>> {
         match &self.0 {
             None => Either::Left(future),
-            Some(context) => Either::Right(future.with_context(context.clone())),
+            Some(context) => Either::Right(Scope::new(context.clone(), future)),
         }
     }
 

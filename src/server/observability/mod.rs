@@ -4,4 +4,5 @@
 
 pub mod log;
 pub mod otlp;
+mod staging;
 mod targets;

@@ -12,15 +12,20 @@ use opentelemetry_otlp::{Protocol, WithExportConfig, WithTonicConfig};
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::error::{OTelSdkError, OTelSdkResult};
 use opentelemetry_sdk::resource::{EnvResourceDetector, TelemetryResourceDetector};
-use opentelemetry_sdk::trace::{SdkTracerProvider, SpanData, SpanExporter};
+use opentelemetry_sdk::trace::{BatchSpanProcessor, SdkTracerProvider, SpanData, SpanExporter};
 use tokio::runtime::Handle;
 
+use super::staging::Staging;
 use crate::config::Environment;
 use crate::telemetry::install_tracer;
 use crate::telemetry::metrics::TraceMetrics;
 
 /// Timeout for flushing spans at shutdown.
 const SHUTDOWN: Duration = Duration::from_secs(2);
+/// The default of `OTEL_BSP_MAX_QUEUE_SIZE`.
+const QUEUE_SPANS: u32 = 2_048;
+/// Maximum time that a span is staged.
+const STAGING_MS: u64 = 2_000;
 
 /// A running exporter. Flushes remaining spans on drop.
 #[derive(Debug)]
@@ -49,9 +54,16 @@ impl Export {
             metrics: metrics.clone(),
             is_failing: AtomicBool::new(false),
         };
+        let number = |name| environment.get(name)?.parse::<u32>().ok();
+        let staging = Staging::start(
+            BatchSpanProcessor::builder(exporter).build(),
+            number("OTEL_BSP_MAX_QUEUE_SIZE").unwrap_or(QUEUE_SPANS) as usize,
+            number("OTEL_BSP_SCHEDULE_DELAY")
+                .map_or(STAGING_MS, |ms| u64::from(ms).clamp(1, STAGING_MS)),
+        );
         let builder = SdkTracerProvider::builder()
             .with_resource(resource(environment))
-            .with_batch_exporter(exporter);
+            .with_span_processor(staging);
         install_tracer(builder).map(Self)
     }
 }

@@ -1,0 +1,196 @@
+//! The staging buffer between request threads and the SDK's export queue.
+//!
+//! A queued span would pin a dozen small allocations of its request's thread for seconds, and another thread would free them. That
+//! scatters the allocator's free lists and slows every request, sampled or not. Spans are therefore copied into three long-lived
+//! arrays, and rebuilt by a task.
+
+use std::mem::{swap, take};
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use opentelemetry::{Context, Key, KeyValue, Value};
+use opentelemetry_sdk::Resource;
+use opentelemetry_sdk::error::OTelSdkResult;
+use opentelemetry_sdk::trace::{Span, SpanData, SpanProcessor};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::task::JoinSet;
+
+use crate::runtime::clock::within_ms;
+
+/// A span processor that stages ended spans for the next one.
+#[derive(Debug)]
+pub(super) struct Staging<P> {
+    shared: Arc<Shared<P>>,
+    /// Spans beyond this many are dropped.
+    capacity: usize,
+    _task: JoinSet<()>,
+}
+
+#[derive(Debug)]
+struct Shared<P> {
+    filling: Mutex<SpanBuffer>,
+    /// The other buffer, and the next processor.
+    draining: Mutex<(SpanBuffer, P)>,
+    is_due: Notify,
+}
+
+impl<P: SpanProcessor + 'static> Staging<P> {
+    /// Starts handing ended spans to `next`: after `delay_ms`, or once they fill a quarter of the `capacity`.
+    pub(super) fn start(next: P, capacity: usize, delay_ms: u64) -> Self {
+        let shared = Arc::new(Shared {
+            filling: Mutex::default(),
+            draining: Mutex::new((SpanBuffer::default(), next)),
+            is_due: Notify::new(),
+        });
+        let (mut task, own) = (JoinSet::new(), Arc::clone(&shared));
+        task.spawn(async move {
+            loop {
+                within_ms(delay_ms, own.is_due.notified()).await;
+                own.hand_over(|_| ());
+            }
+        });
+        Self {
+            shared,
+            capacity,
+            _task: task,
+        }
+    }
+}
+
+impl<P: SpanProcessor> Shared<P> {
+    fn hand_over<T>(&self, then: impl FnOnce(&P) -> T) -> T {
+        let (buffer, next) = &mut *self.draining.lock();
+        swap(buffer, &mut self.filling.lock());
+        buffer.drain(|span| next.on_end(span));
+        then(next)
+    }
+}
+
+impl<P: SpanProcessor> SpanProcessor for Staging<P> {
+    fn on_start(&self, _span: &mut Span, _parent: &Context) {}
+
+    fn on_end(&self, span: SpanData) {
+        let mut buffer = self.shared.filling.lock();
+        if buffer.spans.len() < self.capacity {
+            buffer.push(span);
+        }
+        if buffer.spans.len() == self.capacity.div_ceil(4) {
+            self.shared.is_due.notify_one();
+        }
+    }
+
+    fn force_flush(&self) -> OTelSdkResult {
+        self.shared.hand_over(P::force_flush)
+    }
+
+    fn shutdown_with_timeout(&self, timeout: Duration) -> OTelSdkResult {
+        self.shared
+            .hand_over(|next| next.shutdown_with_timeout(timeout))
+    }
+
+    fn set_resource(&mut self, resource: &Resource) {
+        self.shared.draining.lock().1.set_resource(resource);
+    }
+}
+
+/// Spans whose names and attributes have no allocations of their own.
+#[derive(Debug, Default)]
+struct SpanBuffer {
+    /// Each span, its name in `text`, and its number of `attributes`.
+    spans: Vec<(SpanData, Range<usize>, usize)>,
+    attributes: Vec<(Key, PackedValue)>,
+    text: String,
+}
+
+#[derive(Debug)]
+enum PackedValue {
+    Text(Range<usize>),
+    Other(Value),
+}
+
+impl SpanBuffer {
+    fn push(&mut self, mut span: SpanData) {
+        let (name, n_attributes) = (self.append(&take(&mut span.name)), span.attributes.len());
+        for KeyValue { key, value, .. } in take(&mut span.attributes) {
+            let value = match value {
+                Value::String(text) => PackedValue::Text(self.append(text.as_str())),
+                other => PackedValue::Other(other),
+            };
+            self.attributes.push((key, value));
+        }
+        self.spans.push((span, name, n_attributes));
+    }
+
+    fn append(&mut self, text: &str) -> Range<usize> {
+        self.text.push_str(text);
+        self.text.len() - text.len()..self.text.len()
+    }
+
+    fn drain(&mut self, mut each: impl FnMut(SpanData)) {
+        let mut attributes = self.attributes.drain(..).map(|(key, value)| match value {
+            PackedValue::Text(range) => KeyValue::new(key, self.text[range].to_owned()),
+            PackedValue::Other(value) => KeyValue::new(key, value),
+        });
+        for (mut span, name, n_attributes) in self.spans.drain(..) {
+            span.name = self.text[name].to_owned().into();
+            span.attributes = attributes.by_ref().take(n_attributes).collect();
+            each(span);
+        }
+        drop(attributes);
+        self.text.clear();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use opentelemetry::trace::{Span as _, Tracer, TracerProvider};
+    use opentelemetry_sdk::trace::SdkTracerProvider;
+
+    use super::*;
+    use crate::runtime::clock::sleep_ms;
+
+    #[derive(Debug, Clone, Default)]
+    struct Recorder(Arc<Mutex<Vec<SpanData>>>);
+
+    impl SpanProcessor for Recorder {
+        fn on_start(&self, _: &mut Span, _: &Context) {}
+        fn on_end(&self, span: SpanData) {
+            self.0.lock().push(span);
+        }
+        fn force_flush(&self) -> OTelSdkResult {
+            Ok(())
+        }
+        fn shutdown_with_timeout(&self, _: Duration) -> OTelSdkResult {
+            Ok(())
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn spans_arrive_unchanged_after_the_delay_when_many_and_at_shutdown() {
+        let (direct, staged) = (Recorder::default(), Recorder::default());
+        let provider = SdkTracerProvider::builder()
+            .with_span_processor(direct.clone())
+            .with_span_processor(Staging::start(staged.clone(), 40, 1_000))
+            .build();
+        let end = |count: usize| {
+            for n in 0..count {
+                let attributes = [
+                    KeyValue::new("text", "é".repeat(n % 5)),
+                    KeyValue::new("n", n as i64),
+                ];
+                let mut span = provider.tracer("test").start(format!("span {n}"));
+                span.set_attributes(attributes.into_iter().take(n % 3));
+            }
+        };
+        for (count, wait_ms) in [(6, 1_001), (10, 1)] {
+            end(count);
+            sleep_ms(wait_ms).await;
+            assert_eq!(take(&mut *staged.0.lock()), take(&mut *direct.0.lock()));
+        }
+        end(41);
+        provider.shutdown().expect("shut down");
+        assert_eq!(*staged.0.lock(), direct.0.lock()[..40], "bounded");
+    }
+}
