@@ -402,3 +402,48 @@ async fn export_of_older_clients_gives_all_documents_by_columns() {
     assert_eq!(ids, (0..2_500).collect::<Vec<u64>>());
     assert_eq!(pages, 3);
 }
+
+#[tokio::test]
+async fn dry_run_accepts_and_rejects_the_rows_that_the_load_does() {
+    let good = "{\"id\": 1, \"year\": 1900}\n";
+    let bad = |ids: std::ops::Range<u32>| -> String {
+        ids.map(|id| format!("{}\n", json!({"id": id, "year": [true]})))
+            .collect()
+    };
+    for (rest, n_errors) in [(good.to_owned(), 0), (bad(2..4), 2), (bad(2..300), 100)] {
+        let (app, body) = (app(&[]).await, format!("{good}{rest}"));
+        let (status, preview) =
+            load(&app, "?on_error=skip&dry_run=true", NDJSON, body.clone()).await;
+        assert_eq!(status, 200, "{preview}");
+        assert_eq!(preview["errors"].as_array().map(Vec::len), Some(n_errors));
+        let (_, report) = load(&app, "?on_error=skip", NDJSON, body).await;
+        assert_eq!(preview["errors"], report["errors"]);
+        assert_eq!(preview["rows"], rows(&app).await);
+    }
+}
+
+#[tokio::test]
+async fn rows_without_ids_are_numbered_across_batches_in_each_text_format() {
+    let pad = "x".repeat(3_000);
+    let lines = |line: &dyn Fn(u32) -> String| (1..=3_000).map(line).collect::<String>();
+    let ndjson = lines(&|n| format!("{}\n", json!({"n": n, "pad": pad})));
+    for (headers, body) in [
+        (
+            CSV,
+            format!("n,pad\n{}", lines(&|n| format!("{n},{pad}\n"))),
+        ),
+        (NDJSON, format!("{ndjson}{{broken}}\n")),
+        (NDJSON, ndjson),
+    ] {
+        let app = app(&[]).await;
+        let (_, report) = load(&app, "?number_rows=true&on_error=skip", headers, body).await;
+        assert_eq!(report["rows_upserted"], 3_000, "{report}");
+        let rows = rows(&app).await;
+        assert!(
+            rows.as_array()
+                .expect("rows")
+                .iter()
+                .all(|row| row["id"] == row["n"])
+        );
+    }
+}

@@ -4,6 +4,7 @@
 //! failure. Read `source.rs` for the path from bytes to documents.
 
 mod options;
+mod preview;
 mod source;
 mod spool;
 
@@ -15,24 +16,21 @@ use axum::body::BodyDataStream;
 use axum::extract::{Request, State};
 use axum::response::IntoResponse;
 use futures::{FutureExt, StreamExt};
-use serde_json::{Map, Value, json};
 use tokio::sync::oneshot;
 
 use super::AppState;
 use super::body::{IDLE_MS, stalled};
-use super::dto::load::{LoadPreview, LoadReply, LoadReport};
-use super::dto::namespace::schema_view;
+use super::dto::load::{LoadReply, LoadReport};
 use super::error::Problem;
 use super::extension::Parameters;
 use super::extract::{Author, Namespace, StartTime, half_digest, idempotency_text};
-use crate::engine::bind::bind;
 use crate::engine::{BulkLoad, IdempotencyKey};
 use crate::error::{Error, ErrorKind, Fact, Result};
 use crate::files::plan::plan;
 use crate::files::{Failure, Piece};
 use crate::runtime::Meter;
 use crate::runtime::clock::{sleep_ms, within_ms};
-use crate::types::document::{Document, RawValue, WriteBatch};
+use crate::types::document::{Document, WriteBatch};
 use crate::types::{DistanceMetric, NamespaceSchema, WalSeq, limits};
 use options::LoadOptions;
 use source::{Load, Source, Step};
@@ -48,8 +46,6 @@ const SMALL_BATCH_AFTER: usize = 8;
 /// Maximum wait for memory to decode a piece.
 const MEMORY_WAIT_MS: u64 = 120_000;
 const RETRY_MS: u64 = 200;
-/// Documents that a dry run shows.
-const SHOWN_ROWS: usize = 3;
 
 /// `POST /v1/namespaces/{ns}/bulk`.
 pub(super) async fn load(
@@ -92,8 +88,7 @@ pub(super) async fn load(
     };
     let mut frames = body.into_data_stream();
     if options.is_dry {
-        let (source, first) = next(&state, source, &mut frames).await?;
-        let preview = loading.preview(&source, first)?;
+        let preview = loading.preview(source, &mut frames).await?;
         return Ok(Json(LoadReply::Preview(preview)).into_response());
     }
     let ended = loading.run(source, &mut frames).await;
@@ -203,25 +198,6 @@ impl Loader<'_> {
         }
     }
 
-    /// Builds the dry-run response: the schema and the first documents.
-    fn preview(&self, source: &Source, first: Option<Load>) -> Result<LoadPreview> {
-        let mut piece = first.map(|load| load.piece).unwrap_or_default();
-        let declared = self.declare(source, &mut piece);
-        let rows = piece.documents.iter().take(SHOWN_ROWS).map(shown).collect();
-        let failures = piece.failures.into_iter().take(REPORTED_FAILURES_MAX);
-        let mut batch = declared;
-        batch.has_upserts = true;
-        batch.upserts = piece.documents;
-        let schema = bind(&self.schema, &batch)?.schema;
-        Ok(LoadPreview {
-            errors: failures.map(Into::into).collect(),
-            notes: piece.notes,
-            rows,
-            schema: schema_view(&schema),
-            status: "OK",
-        })
-    }
-
     async fn write(&mut self, load: Load, declared: &WriteBatch) -> Result<()> {
         let Load {
             mut piece, digest, ..
@@ -262,15 +238,7 @@ impl Loader<'_> {
                         rows_max = SMALL_BATCH_ROWS;
                     }
                     piece.documents.remove(row);
-                    let line = piece.lines.remove(row);
-                    // The line number already identifies the row.
-                    let message = error.message();
-                    let rest = message.strip_prefix(&format!("upsert row {row}"));
-                    let error = rest.unwrap_or(message).trim_start_matches([':', ' ']);
-                    self.refuse(Failure {
-                        line,
-                        error: error.to_owned(),
-                    })?;
+                    self.refuse(failure(&error, row, piece.lines.remove(row)))?;
                 }
             }
         }
@@ -325,6 +293,17 @@ impl Loader<'_> {
             }
             self.report.seq = self.report.seq.max(commit.seq);
         }
+    }
+}
+
+/// Describes a rejected `row` of a batch by its line in the file.
+fn failure(error: &Error, row: usize, line: u64) -> Failure {
+    let message = error.message();
+    let rest = message.strip_prefix(&format!("upsert row {row}"));
+    let error = rest.unwrap_or(message).trim_start_matches([':', ' ']);
+    Failure {
+        line,
+        error: error.to_owned(),
     }
 }
 
@@ -390,35 +369,4 @@ async fn feed(
         }
     }
     Ok(())
-}
-
-/// Renders a document as JSON.
-fn shown(document: &Document) -> Map<String, Value> {
-    let mut view = Map::new();
-    view.insert("id".to_owned(), value_of(&document.id));
-    for (name, value) in &document.attributes {
-        view.insert(name.to_string(), value_of(value));
-    }
-    view
-}
-
-fn value_of(raw: &RawValue) -> Value {
-    match raw {
-        RawValue::Null => Value::Null,
-        RawValue::Bool(value) => json!(value),
-        RawValue::Int(value) => json!(value),
-        RawValue::Uint(value) => json!(value),
-        RawValue::Float(value) => json!(value),
-        RawValue::String(text) => json!(**text),
-        RawValue::Numbers { values, integers } => match integers {
-            true => json!(values.iter().map(|value| *value as i64).collect::<Vec<_>>()),
-            false => json!(values),
-        },
-        RawValue::Array(values) => values.iter().map(value_of).collect(),
-        RawValue::Object(entries) => {
-            let entries = entries.iter();
-            let entries = entries.map(|(name, value)| (name.to_string(), value_of(value)));
-            Value::Object(entries.collect())
-        }
-    }
 }

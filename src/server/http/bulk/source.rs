@@ -64,6 +64,8 @@ enum Reader {
         /// Documents waiting for memory to be parsed.
         texts: Option<RawDocuments>,
         names: Names,
+        /// The number of the next document, if documents without an id are numbered.
+        next_number: Option<u64>,
     },
     Table(Box<Table>),
     Vectors(Vectors),
@@ -112,6 +114,7 @@ impl Source {
                 splitter: Splitter::default(),
                 texts: None,
                 names: options.names.clone(),
+                next_number: (options.numbered && options.names.id.is_none()).then_some(1),
             },
             Format::Table => Reader::Table(Box::new(Table::new(TableOptions {
                 names: options.names.clone(),
@@ -227,6 +230,7 @@ impl Source {
                 splitter,
                 texts,
                 names,
+                next_number,
             } => {
                 if texts.is_none() {
                     *texts = splitter.piece(self.is_read)?;
@@ -236,7 +240,8 @@ impl Source {
                 };
                 let types = &self.types;
                 let is_sparse = |name: &str| types.get(name) == Some(&AttributeType::Sparse);
-                let piece = parse_texts(waiting, names, &is_sparse, &meter)?;
+                let piece = parse_texts(waiting, names, *next_number, &is_sparse, &meter)?;
+                *next_number = next_number.map(|number| number + waiting.lines.len() as u64);
                 let digest = self.is_keyed.then(|| half_digest(&waiting.list));
                 let bytes = waiting.list.len();
                 *texts = None;

@@ -19,18 +19,20 @@ fn is_memory_error(error: &Error) -> bool {
     matches!(error.kind(), ErrorKind::TooLarge | ErrorKind::Unavailable)
 }
 
-/// Parses the documents of a piece, recording a failure for each invalid one.
+/// Parses the documents of a piece, recording a failure for each invalid one. With `first_number`, a document without an id
+/// gets its number.
 ///
 /// Errors: `TooLarge` or `Unavailable` if memory is short.
 pub(in crate::http) fn parse_texts(
     texts: &RawDocuments,
     names: &ColumnNames,
+    first_number: Option<u64>,
     is_sparse: &dyn Fn(&str) -> bool,
     meter: &Meter,
 ) -> Result<Piece> {
     let id = names.id.as_deref().unwrap_or("id");
     let mut piece = Piece::default();
-    match parse_list(&texts.list, id, meter) {
+    match parse_list(&texts.list, id, first_number, meter) {
         Ok(documents) if documents.len() == texts.lines.len() => {
             piece.documents = documents;
             piece.lines.clone_from(&texts.lines);
@@ -38,8 +40,13 @@ pub(in crate::http) fn parse_texts(
         Err(error) if is_memory_error(&error) => return Err(error),
         // Parse one by one to isolate the invalid documents.
         _ => {
-            for (place, line) in texts.places.iter().zip(&texts.lines) {
-                match parse_one(&texts.list[place.clone()], id, meter) {
+            for ((place, line), at) in texts.places.iter().zip(&texts.lines).zip(0..) {
+                match parse_one(
+                    &texts.list[place.clone()],
+                    id,
+                    first_number.map(|first| first + at),
+                    meter,
+                ) {
                     Ok(document) => {
                         piece.documents.push(document);
                         piece.lines.push(*line);
@@ -64,20 +71,31 @@ pub(in crate::http) fn parse_texts(
     Ok(piece)
 }
 
-fn parse_list(list: &[u8], id: &str, meter: &Meter) -> Result<Vec<Document>> {
+fn parse_list(
+    list: &[u8],
+    id: &str,
+    first_number: Option<u64>,
+    meter: &Meter,
+) -> Result<Vec<Document>> {
     let (scope, names) = (Scope::new(meter), Names::default());
-    let rows = rows_of(&scope, &names, id);
+    let rows = Rows {
+        scope: &scope,
+        names: &names,
+        id,
+        first_number,
+    };
     Ok(json::parse(list, &scope, rows)?.unwrap_or_default())
 }
 
-fn parse_one(text: &[u8], id: &str, meter: &Meter) -> Result<Document> {
+fn parse_one(text: &[u8], id: &str, first_number: Option<u64>, meter: &Meter) -> Result<Document> {
     let (scope, names) = (Scope::new(meter), Names::default());
-    let rows = rows_of(&scope, &names, id);
+    let rows = Rows {
+        scope: &scope,
+        names: &names,
+        id,
+        first_number,
+    };
     json::parse(text, &scope, Row { rows, row_idx: 0 })
-}
-
-fn rows_of<'a>(scope: &'a Scope<'a>, names: &'a Names, id: &'a str) -> Rows<'a> {
-    Rows { scope, names, id }
 }
 
 /// Renames attributes and flattens nested objects to names such as `address.city`. Returns the last flattened name.

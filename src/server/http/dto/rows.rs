@@ -26,6 +26,8 @@ pub(super) struct Rows<'a> {
     pub(super) names: &'a Names,
     /// Name of the id field.
     pub(super) id: &'a str,
+    /// The number of the first row, if rows without an id get their number as one.
+    pub(super) first_number: Option<u64>,
 }
 
 impl<'de> DeserializeSeed<'de> for Rows<'_> {
@@ -123,7 +125,12 @@ impl<'de> Visitor<'de> for Row<'_> {
                 "missing `{name}`: expected an unsigned integer or a string"
             ))
         };
-        let id = scope.lift(id.ok_or_else(missing))?;
+        let number = || {
+            Some(RawValue::Uint(
+                self.rows.first_number? + self.row_idx as u64,
+            ))
+        };
+        let id = scope.lift(id.or_else(number).ok_or_else(missing))?;
         scope.seal(&mut attributes);
         Ok(Document { id, attributes })
     }

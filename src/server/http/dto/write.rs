@@ -90,6 +90,7 @@ pub(in crate::http) fn parse_write(body: &[u8], meter: &Meter) -> Result<WriteBa
         scope: &scope,
         names,
         id: "id",
+        first_number: None,
     };
     let reader = Body {
         upserts: rows(&upserted),
