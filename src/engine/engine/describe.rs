@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::namespace::Compaction;
 use crate::types::settings::Settings;
-use crate::types::{NamespaceName, NamespaceSchema, Timestamp, WalSeq};
+use crate::types::{DistanceMetric, NamespaceName, NamespaceSchema, Timestamp, WalSeq};
 
 pub use crate::catalog::NamespacePage;
 
@@ -41,6 +41,8 @@ pub struct Stats {
     pub flushed_seq: WalSeq,
     /// Dimensions of each vector attribute.
     pub dimensions: BTreeMap<String, u32>,
+    /// The distance metric of the vectors, if there are any.
+    pub metric: Option<DistanceMetric>,
     /// Segment totals.
     pub segments: SegmentStats,
     /// Live unflushed rows.

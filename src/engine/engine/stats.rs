@@ -56,6 +56,7 @@ fn of(view: &View, rows: u64, compaction: Compaction) -> Stats {
         seq: state.seq,
         flushed_seq: state.flushed_seq,
         dimensions: dimensions.collect(),
+        metric: state.schema.metric,
         segments: of_segments(state, rows, &compaction.policy),
         tail_rows: view.tail.live_rows,
         tail_bytes: view.tail.live_bytes,

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use crate::engine::describe::Stats;
+use crate::types::DistanceMetric;
 
 /// Storage statistics of a namespace.
 #[derive(Serialize)]
@@ -15,6 +16,8 @@ pub(in crate::http) struct StatsReply<'a> {
     compaction: CompactionStats,
     /// Dimensions of each vector attribute.
     dimensions: &'a BTreeMap<String, u32>,
+    /// The distance metric of the vectors, if there are any.
+    distance_metric: Option<&'static str>,
     /// The sequence number up to which writes are in segments.
     flushed_seq: u64,
     /// Number of rows in segments and in the tail.
@@ -124,6 +127,7 @@ impl<'a> From<&'a Stats> for StatsReply<'a> {
                 enabled: stats.compaction.enabled,
             },
             dimensions: &stats.dimensions,
+            distance_metric: stats.metric.map(DistanceMetric::name),
             flushed_seq: stats.flushed_seq.0,
             rows: segments.rows + stats.tail_rows,
             segments: SegmentStats {
