@@ -20,6 +20,7 @@ use tower::ServiceExt;
 mod bulk;
 mod cold;
 mod commands;
+mod console;
 mod engine;
 mod filters;
 mod hostile;

@@ -142,7 +142,7 @@ fn operation<'a>(root: &'a Value, method: &str, path: &str) -> Option<(&'a str, 
 
 #[tokio::test]
 async fn requests_and_answers_of_all_cases_are_as_described() {
-    let root: Value = serde_json::from_str(&elacsym::http::openapi_text()).expect("JSON");
+    let root: Value = serde_json::from_str(include_str!("../../docs/openapi.json")).expect("JSON");
     let cases: Vec<Value> = serde_json::from_str(include_str!("cases.json")).expect("cases");
     let app = app(&[]).await;
     let schema_at = |of: &Value| of["content"]["application/json"]["schema"].clone();

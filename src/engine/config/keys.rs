@@ -43,6 +43,7 @@ pub(super) const KEYS: &[Key] = keys![
     server.request_timeout_ms,
     server.shutdown_grace_ms,
     server.slow_request_ms,
+    server.console,
     storage.url,
     storage.endpoint,
     storage.region,

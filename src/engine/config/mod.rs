@@ -24,7 +24,7 @@ pub use sections::{
     ComputeSettings, FlushSettings, GcSettings, LogSettings, MetricsSettings, QuerySettings,
     RetentionSettings, ServerSettings, StorageSettings, TailSettings, WalSettings,
 };
-pub use values::{Freshness, KeyDigest, LogFormat, Secret};
+pub use values::{ConsoleMode, Freshness, KeyDigest, LogFormat, Secret};
 
 /// The resolved, immutable settings. Serialises in the shape of the file, with secrets redacted.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]

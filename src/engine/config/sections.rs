@@ -4,7 +4,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use serde::Serialize;
 
-use super::values::{Freshness, KeyDigest, LogFormat, Secret};
+use super::values::{ConsoleMode, Freshness, KeyDigest, LogFormat, Secret};
 use crate::types::limits;
 
 /// `[server]`: the HTTP server.
@@ -23,6 +23,8 @@ pub struct ServerSettings {
     pub shutdown_grace_ms: u64,
     /// Threshold for logging slow requests, milliseconds. Default 500: rare on a warm node.
     pub slow_request_ms: u64,
+    /// The web console. Default `on`: it can do nothing that the API does not allow.
+    pub console: ConsoleMode,
 }
 
 impl Default for ServerSettings {
@@ -34,6 +36,7 @@ impl Default for ServerSettings {
             request_timeout_ms: 60_000,
             shutdown_grace_ms: 20_000,
             slow_request_ms: 500,
+            console: ConsoleMode::On,
         }
     }
 }

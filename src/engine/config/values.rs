@@ -7,6 +7,18 @@ use serde::{Serialize, Serializer};
 
 use super::source::RawValue;
 
+/// The availability of the web console.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ConsoleMode {
+    /// All pages and actions.
+    On,
+    /// No action that changes data. The API itself still accepts writes.
+    ReadOnly,
+    /// Not served.
+    Off,
+}
+
 /// The log output format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -172,6 +184,18 @@ impl Value for SocketAddr {
     const EXPECTED: &'static str = "an IP address and port such as `127.0.0.1:3000`";
     fn read(given: &RawValue) -> Option<Self> {
         given.text()?.parse().ok()
+    }
+}
+
+impl Value for ConsoleMode {
+    const EXPECTED: &'static str = "`on`, `read_only` or `off`";
+    fn read(given: &RawValue) -> Option<Self> {
+        match given.text()? {
+            "on" => Some(Self::On),
+            "read_only" => Some(Self::ReadOnly),
+            "off" => Some(Self::Off),
+            _ => None,
+        }
     }
 }
 

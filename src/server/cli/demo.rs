@@ -52,7 +52,12 @@ fn schema() -> SchemaSpec {
         full_text: Some(Some(words)),
         ..AttributeSpec::plain(AttributeType::Scalar(ScalarType::String))
     };
+    let filterable = AttributeSpec {
+        filterable: Some(true),
+        ..title.clone()
+    };
     let attributes = BTreeMap::from([
+        ("artist".to_owned(), filterable),
         ("title".to_owned(), title),
         (
             "width_mm".to_owned(),

@@ -5,7 +5,7 @@ use std::io::Write;
 use tokio::net::TcpListener;
 
 use super::{demo, wire};
-use crate::config::Settings;
+use crate::config::{ConsoleMode, Settings};
 use crate::db::{Node, Parts};
 use crate::error::{Error, Result};
 use crate::http::{self, router};
@@ -52,6 +52,9 @@ async fn run(settings: Settings, with_demo: bool) -> Result<()> {
     announce(&format!("listening on http://{address}"));
     if with_demo {
         announce(&demo::queries(&address.to_string()));
+        if settings.server.console != ConsoleMode::Off {
+            announce(&format!("# or open http://{address} in a browser"));
+        }
     }
 
     node.start_background(&settings);

@@ -10,19 +10,21 @@ use axum::response::{IntoResponse, Response};
 use sha2::{Digest, Sha256};
 
 use super::error::Problem;
-use super::{AppState, HEALTH, LIVEZ, METRICS, OPENAPI, READY, READYZ};
+use super::{AppState, HEALTH, LIVEZ, METRICS, OPENAPI, READY, READYZ, console};
 use crate::access::Principal;
 use crate::engine::IdempotencyKey;
 use crate::error::{Error, Result};
 use crate::types::NamespaceName;
 
-/// Probes and scrapers carry no key.
-pub(super) const OPEN: [&str; 6] = [LIVEZ, READY, READYZ, HEALTH, METRICS, OPENAPI];
-
 const IDEMPOTENCY_KEY: &str = "idempotency-key";
 
 /// Longest `Idempotency-Key`, bytes.
 const IDEMPOTENCY_KEY_BYTES_MAX: usize = 255;
+
+/// Whether a path needs no key: probes, scrapers and a browser that loads the console carry none.
+pub(super) fn is_public(path: &str) -> bool {
+    matches!(path, LIVEZ | READY | READYZ | HEALTH | METRICS | OPENAPI) || console::serves(path)
+}
 
 /// Requires a valid key, even for unknown paths, so that unauthenticated clients cannot probe for routes.
 pub(super) async fn authenticate(
@@ -30,7 +32,7 @@ pub(super) async fn authenticate(
     mut request: Request,
     next: Next,
 ) -> Response {
-    if OPEN.contains(&request.uri().path()) {
+    if is_public(request.uri().path()) {
         return next.run(request).await;
     }
     match state.keyring.verify(bearer(request.headers())) {

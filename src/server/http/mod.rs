@@ -6,6 +6,7 @@
 
 mod body;
 mod bulk;
+mod console;
 mod data_plane;
 mod dto;
 mod error;
@@ -89,7 +90,7 @@ pub(super) const EXPORT_PAGES: &str = "/v1/vectors/{ns}";
 pub(super) const BULK: &str = "/v1/namespaces/{ns}/bulk";
 pub(super) const UNDELETE: &str = "/v1/namespaces/{ns}/undelete";
 
-/// All implemented route patterns.
+/// The route patterns of the API.
 pub(super) const SERVED: [&str; 26] = [
     LIVEZ,
     READY,
@@ -119,11 +120,6 @@ pub(super) const SERVED: [&str; 26] = [
     EXPORT_PAGES,
 ];
 
-/// The OpenAPI document as checked in at `docs/openapi.json`.
-pub fn openapi_text() -> String {
-    openapi::DOCUMENT.to_owned()
-}
-
 /// Minimum response size for compression; smaller ones already fit in a packet.
 const COMPRESSED_BYTES_MIN: u64 = 1_024;
 
@@ -131,7 +127,7 @@ const COMPRESSED_BYTES_MIN: u64 = 1_024;
 /// metrics) and response compression.
 pub fn router(app: App) -> Router {
     let state = Arc::new(app);
-    let mut routes = Router::new()
+    let mut routes = console::routes()
         .route(LIVEZ, get(process::live))
         .route(READY, get(process::ready))
         .route(READYZ, get(process::ready))

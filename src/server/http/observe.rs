@@ -9,9 +9,10 @@ use axum::response::{IntoResponse, Response};
 use futures::FutureExt;
 
 use super::error::Problem;
-use super::extract::{Caller, OPEN, StartTime};
+use super::extract::{Caller, StartTime, is_public};
 use super::{
-    AppState, BULK, COMPACTION, METADATA_V1, NAMESPACE, QUERY, SCHEMA, SERVED, UNDELETE, unserved,
+    AppState, BULK, COMPACTION, METADATA_V1, NAMESPACE, QUERY, SCHEMA, SERVED, UNDELETE, console,
+    unserved,
 };
 use crate::error::Error;
 use crate::runtime::clock::within_ms;
@@ -75,7 +76,7 @@ impl RequestInfo {
             namespace: namespace_of(route, request.uri().path()),
             caller: Caller::default(),
             // Probes and scrapes would drown the traces of requests.
-            span: if OPEN.contains(&route) {
+            span: if is_public(route) {
                 Span::default()
             } else {
                 Span::server(route, request.headers())
@@ -199,7 +200,10 @@ fn route_label(matched: Option<&MatchedPath>) -> &'static str {
     let Some(matched) = matched else {
         return NO_ROUTE;
     };
-    let mut known = SERVED.into_iter().chain(unserved::PATHS);
+    let mut known = SERVED
+        .into_iter()
+        .chain(console::ROUTES)
+        .chain(unserved::PATHS);
     known
         .find(|path| *path == matched.as_str())
         .unwrap_or(NO_ROUTE)

@@ -7,7 +7,7 @@ use super::error::Problem;
 use crate::error::{Code, Error, ErrorKind};
 
 /// Paths reserved for a later version, from turbopuffer's API and Elacsym's own.
-pub(super) const PATHS: [&str; 33] = [
+pub(super) const PATHS: [&str; 31] = [
     "/v1/namespaces/{ns}/query",
     "/v1/namespaces/{ns}/vectors",
     "/v2/namespaces/{ns}/async",
@@ -39,8 +39,6 @@ pub(super) const PATHS: [&str; 33] = [
     "/v1/stats",
     "/admin/{*rest}",
     "/query",
-    "/docs",
-    "/console",
 ];
 
 /// 501, naming the feature by its path.

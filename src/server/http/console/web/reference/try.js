@@ -1,0 +1,85 @@
+// The form that sends a request to an operation.
+
+import { exchange, isReadOnly } from "../lib/api.js";
+import { h } from "../lib/dom.js";
+import { t } from "../lib/i18n.js";
+import { parseObject, stringify } from "../lib/json.js";
+import { isWrite } from "../lib/requests.js";
+import { shorten } from "../lib/schema.js";
+import { field, form, hint, select, submitButton } from "../ui/controls.js";
+import { Outlet } from "../ui/outlet.js";
+import { requestPanel } from "../ui/request-panel.js";
+
+const SHOWN_CHARS_MAX = 100_000;
+const QUERY = { rank_by: ["id", "asc"], limit: 3, include_attributes: true };
+
+/**
+ * Bodies to start from, by operation id.
+ * @type {Record<string, JsonObject | undefined>}
+ */
+const EXAMPLES = {
+  query: QUERY,
+  explain: QUERY,
+  write: { upsert_rows: [{ id: 1, title: "Moby-Dick" }] },
+  recall: { num: 10, top_k: 10 },
+  updateSchema: { title: { type: "string", full_text_search: true } },
+  updateMetadata: { read_only: false },
+  updateCompaction: { max_segments: 16 },
+};
+
+/** @param {string} method @param {string} path @param {Operation} operation @param {string | undefined} namespace */
+export function tryForm(method, path, { operationId, parameters = [], requestBody }, namespace) {
+  const writes = isWrite({ method, path });
+  if (isReadOnly && writes) return hint(t("readOnly.explanation"));
+  const inputs = parameters.map(({ name, required, schema }) => {
+    const values = schema.enum?.map(String) ?? (schema.type === "boolean" && ["true", "false"]);
+    // The target of a write has to be typed.
+    return values ? select(["", ...values]) : h("input", { required, value: name === "ns" && !writes && namespace });
+  });
+  const takesFile = Object.values(requestBody?.content ?? {})[0]?.schema.format === "binary";
+  const file = takesFile ? h("input", { type: "file", required: true }) : undefined;
+  const body =
+    requestBody && !takesFile
+      ? h("textarea", { rows: 6, spellcheck: "false" }, stringify(EXAMPLES[operationId] ?? {}))
+      : undefined;
+  const [outcome, panel] = [new Outlet(), requestPanel()];
+
+  /** @param {string} place */
+  function valuesIn(place) {
+    return Object.fromEntries(
+      parameters.flatMap((parameter, at) =>
+        parameter.in === place && inputs[at].value ? [[parameter.name, inputs[at].value]] : [],
+      ),
+    );
+  }
+
+  async function run() {
+    const search = new URLSearchParams(valuesIn("query")).toString();
+    const chosen = file?.files?.[0];
+    const request = {
+      method,
+      path:
+        path.replace(/\{(\w+)\}/g, (_, name) => encodeURIComponent(valuesIn("path")[name])) + (search && `?${search}`),
+      headers: { ...valuesIn("header"), ...(chosen?.type ? { "Content-Type": chosen.type } : {}) },
+      body: body && parseObject(body.value),
+      file: chosen,
+    };
+    const { status, text, json } = await exchange(panel.show(operationId, request));
+    return [
+      h("p", { class: status < 300 ? "notice" : "notice bad", role: "status" }, t("reference.status", { status })),
+      h("pre", { tabindex: 0 }, shorten(json === undefined ? text : stringify(json), SHOWN_CHARS_MAX)),
+    ];
+  }
+
+  const payload = file ?? body;
+  return [
+    form(
+      () => outcome.submit(run),
+      parameters.map(({ name }, at) => field(name, inputs[at])),
+      payload && field(t("reference.body"), payload),
+      submitButton(t("reference.send")),
+    ),
+    outcome.element,
+    panel.element,
+  ];
+}
