@@ -1,4 +1,4 @@
-# Cached Python environments, for the scripts that source this file.
+# Cached Python environments and Node packages, for the scripts that source this file.
 
 cache="${ELACSYM_TEST_CACHE:-$HOME/.cache/elacsym-tests}"
 
@@ -14,4 +14,17 @@ environment() {
         touch "$venv/ready"
     fi
     printf '%s' "$venv"
+}
+
+# node_packages FOLDER: installs what FOLDER/package-lock.json pins, and prints the folder that holds `node_modules`.
+node_packages() {
+    local packages="$cache/node-$(cksum <"$1/package-lock.json" | cut -d' ' -f1)"
+    if [[ ! -f "$packages/ready" ]]; then
+        rm -rf "$packages"
+        mkdir -p "$packages"
+        cp "$1/package.json" "$1/package-lock.json" "$packages/"
+        (cd "$packages" && npm ci --silent --ignore-scripts --no-audit --no-fund >&2) || return
+        touch "$packages/ready"
+    fi
+    printf '%s' "$packages"
 }

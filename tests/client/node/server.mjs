@@ -16,8 +16,8 @@ const START_MS_MAX = 30_000;
 
 /** One `elacsym serve` process on a random port of the loopback interface, over a directory of its own. */
 export class Server {
-  /** Starts a server; `settings` are environment variables of Elacsym's own, `folder` one to keep. */
-  static async start(settings = {}, folder = undefined) {
+  /** Starts a server; `settings` are environment variables of Elacsym's own, `folder` one to keep, `flags` those of `serve`. */
+  static async start(settings = {}, folder = undefined, flags = ["--listen", "127.0.0.1:0"]) {
     const server = new Server();
     server.folder = folder ?? mkdtempSync(join(tmpdir(), "elacsym-node-"));
     server.logFile = join(mkdtempSync(join(tmpdir(), "elacsym-node-log-")), "log.txt");
@@ -26,7 +26,7 @@ export class Server {
     );
     server.process = spawn(
       process.env.ELACSYM_BIN,
-      ["serve", "--storage-url", pathToFileURL(server.folder).href, "--listen", "127.0.0.1:0"],
+      ["serve", "--storage-url", pathToFileURL(server.folder).href, ...flags],
       // Standard error goes to a file: a pipe nobody reads would block the server.
       {
         env: { ...environment, ...settings },

@@ -1,0 +1,111 @@
+// The health page, the API reference and the size of the files.
+
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { readdirSync, readFileSync } from "node:fs";
+import { get } from "node:http";
+import { buffer } from "node:stream/consumers";
+import { test } from "node:test";
+
+import { audit, call, click, documents, serve, settled, texts, tick, type, visit } from "./browser.mjs";
+
+const WEB = new URL("../../src/server/http/console/web/", import.meta.url);
+const FILES = readdirSync(WEB, { recursive: true }).filter((path) => /\.(js|css|svg)$/.test(path));
+
+test("the health page follows the metrics, and draws the log, a flush and a merge", async (t) => {
+  const server = await serve(t);
+  const page = await visit(t, server, "/console#/health");
+  const tile = (name) => page.locator(".tiles li").filter({ has: page.getByRole("heading", { name, exact: true }) });
+  const [row] = await documents(server, "tate");
+  await server.send("GET", "/nowhere");
+  await tile("Queries")
+    .getByText(/^Since start: 1$/)
+    .waitFor();
+  await tile("Rejected requests (4xx)")
+    .getByText(/^Since start: 1$/)
+    .waitFor();
+  assert.match(await tile("Query latency, p99").textContent(), /Since start: [\d.,]+ ms/);
+  assert.match(await tile("Queries").locator("path").getAttribute("d"), /^M/);
+  await click(page, "Flush");
+  await call(server, "POST", "/v2/namespaces/tate", { upsert_rows: [{ ...row, id: "new" }] });
+  await page.locator(".log").getByText("1 row,").waitFor();
+  assert.match(String(await texts(page, ".level")), /1 segment, 2,000 rows/);
+  await click(page, "Compact");
+  await page.getByText("1 segment, 2,001 rows").waitFor();
+  await click(page, "Measure recall");
+  assert.match(await page.getByText(/^Recall is/).textContent(), /(9\d(\.\d)?|100)%/);
+  await tick(page, "Live");
+  await audit(page, "health");
+});
+
+test("quantiles are interpolated, and counters survive a restart", async (t) => {
+  const page = await visit(t, await serve(t, {}, []));
+  const found = await page.evaluate(async () => {
+    const { increase, parseScrape, quantile, sum } = await import("/console/health/metrics.js");
+    const histogram = parseScrape(
+      ['bucket{le="1"} 2', 'bucket{le="3"} 8', 'bucket{le="+Inf"} 10', "count 10"]
+        .map((line) => `elacsym_x_${line}`)
+        .join("\n"),
+    );
+    const growth = (...counts) =>
+      sum(
+        increase(...counts.map((n) => parseScrape(`elacsym_http_requests_total{route="/{ns}"} ${n}`))),
+        "http_requests_total",
+      );
+    return [
+      [0.1, 0.5, 0.99].map((share) => quantile(histogram, "x", share)),
+      quantile(histogram, "y", 0.5),
+      growth(5, 9),
+      growth(9, 2),
+    ];
+  });
+  assert.deepEqual(found, [[0.5, 2, 3], Number.NaN, 4, 2]);
+});
+
+test("the reference finds operations by their fields, and its examples are accepted", async (t) => {
+  const page = await visit(t, await serve(t), "/docs");
+  await type(page, "Search operations and fields", "UPSERT_ROWS");
+  assert.deepEqual(await texts(page, ".operation:visible > summary > code"), ["/v2/namespaces/{ns}"]);
+  await type(page, "Search operations and fields", "");
+  // These need a file, a token or a deleted namespace.
+  const operations = await page
+    .locator(".operation")
+    .filter({ hasNot: page.locator("summary", { hasText: /^DELETE|\/bulk|\/undelete|\{token\}/ }) })
+    .all();
+  assert.ok(operations.length > 20);
+  for (const operation of operations) {
+    await operation.locator("summary").first().click();
+    await settled(page);
+    for (const input of await operation.locator("input:invalid").all()) await input.fill("scratch");
+    await click(operation, "Send");
+    assert.match(await operation.locator(".notice").textContent(), /^Response 20[02]/, await operation.innerText());
+  }
+});
+
+test("all files are served, and take less than 150 kB compressed", async (t) => {
+  const server = await serve(t, {}, []);
+  let bytes = 0;
+  for (const path of ["", ...FILES.map((path) => `/${path}`)]) {
+    const [response] = await once(
+      get(`${server.url}/console${path}`, { headers: { "accept-encoding": "gzip" } }),
+      "response",
+    );
+    assert.equal(response.statusCode, 200, `${path} is missing from files.rs`);
+    bytes += (await buffer(response)).length;
+  }
+  t.diagnostic(`${bytes} bytes`);
+  assert.ok(bytes < 150_000);
+});
+
+test("every message is used", () => {
+  const read = (path) => readFileSync(new URL(path, WEB), "utf8");
+  const code = FILES.filter((path) => !path.startsWith("locales"))
+    .map(read)
+    .join("");
+  const keys = [...read("locales/en.js").matchAll(/^ {2}"?([\w.]+)"?:/gm)].map(([, key]) => key);
+  assert.ok(keys.includes("search.like"));
+  assert.deepEqual(
+    keys.filter((key) => !code.includes(`"${key}"`)),
+    [],
+  );
+});

@@ -1,0 +1,181 @@
+// Searching the demo: words, filters, order, vectors and explanations.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+
+import {
+  alerts,
+  call,
+  choose,
+  click,
+  documents,
+  hitCount,
+  hitIds,
+  serve,
+  settled,
+  tableRows,
+  texts,
+  tick,
+  type,
+  visit,
+} from "./browser.mjs";
+
+const values = (scope, name) =>
+  scope
+    .getByRole("list", { name })
+    .locator("li:not(.muted) data")
+    .evaluateAll((all) => all.map(({ value }) => Number(value)));
+
+async function assertPartsAddUp(page, name) {
+  const [score] = await values(page, /^Rank \d/);
+  const parts = await values(page, name);
+  assert.ok(Math.abs(parts.reduce((a, b) => a + b) / score - 1) < 1e-3, `${parts} against ${score}`);
+}
+
+test("the address opens the demo, and typing searches it, the same in the log, after a flush and after a merge", async (t) => {
+  const server = await serve(t);
+  const page = await visit(t, server);
+  assert.equal(await hitCount(page), 2000);
+  await page.keyboard.type("fishing boa");
+  await settled(page);
+  assert.deepEqual(await texts(page, ".hits li:first-child mark"), ["Fishing", "Boats"]);
+  const shown = async () => [await hitCount(page), await texts(page, ".hits li, mark, .facets label")];
+  const inLog = await shown();
+  const [row] = await documents(server, "tate");
+  for (const job of ["flush", "compact"]) {
+    await call(server, "POST", "/v2/namespaces/tate", { upsert_rows: [row] });
+    await call(server, "POST", `/v1/namespaces/tate/${job}`);
+    await page.reload();
+    await settled(page);
+    assert.deepEqual(await shown(), inLog, job);
+  }
+});
+
+test("nothing that is typed is an error", async (t) => {
+  const page = await visit(t, await serve(t));
+  for (const sort of ["Best match", "id, descending"]) {
+    await choose(page, "Sort", sort);
+    for (const text of [" ", "the", '"(*[{\\', "#?&=%", "北京 🌊", "sea ".repeat(200)]) {
+      await type(page, "Search", text);
+      assert.equal(await alerts(page), "", text);
+    }
+  }
+});
+
+test("facets, sliders, order and pages select what a scan of all documents selects", async (t) => {
+  const server = await serve(t);
+  const page = await visit(t, server);
+  await tick(page, /^painting/);
+  await tick(page, /^sculpture/);
+  await tick(page, /^people/);
+  await click(page, "year_start");
+  await type(page, "year_start up to", "1950");
+  await choose(page, "Sort", "year_start, descending");
+  const candidates = (await documents(server, "tate")).filter(
+    (row) => row.subject_groups?.includes("people") && row.year_start <= 1950,
+  );
+  const expected = candidates
+    .filter((row) => ["painting", "sculpture"].includes(row.classification))
+    .sort((a, b) => b.year_start - a.year_start)
+    .map(({ id }) => id);
+  assert.equal(await hitCount(page), expected.length);
+  assert.deepEqual(await hitIds(page), expected.slice(0, 12));
+  const prints = candidates.filter((row) => row.classification === "on paper, print");
+  assert.ok((await texts(page, ".facets label")).includes(`on paper, print ${prints.length}`));
+  await click(page, "Next");
+  await choose(page, "View", "Table");
+  await page.reload();
+  await settled(page);
+  assert.deepEqual(
+    (await tableRows(page, "Table")).map(([id]) => id),
+    expected.slice(12, 24),
+  );
+  await click(page, "Clear filters");
+  assert.equal(await hitCount(page), 2000);
+  await type(page, "Find a value of subject_groups", "RELIG");
+  assert.deepEqual(await texts(page, '[aria-label="subject_groups"] bdi'), ["religion and belief"]);
+});
+
+test("a hit leads to its neighbours, words join the search, and explanations add up to the scores", async (t) => {
+  const server = await serve(t);
+  const page = await visit(t, server);
+  await type(page, "Search", "turner fishing boat");
+  await click(page, "Why?");
+  assert.match(await page.getByRole("dialog").textContent(), /“fishing” in title.*“turner” in artist/);
+  await assertPartsAddUp(page, "Matched words");
+  await click(page, "Close");
+  const [id] = await hitIds(page);
+  await click(page, "More like this");
+  const { vector } = (await documents(server, "tate")).find((row) => row.id === id);
+  const { rows } = await server
+    .namespace("tate")
+    .query({ rank_by: ["vector", "ANN", vector], filters: ["id", "NotEq", id], limit: 12 });
+  assert.deepEqual(
+    await hitIds(page),
+    rows.map((row) => row.id),
+  );
+  await type(page, "Search", "harbour");
+  await click(page, "Why?");
+  assert.match(await page.getByRole("dialog").textContent(), /by words.*by vector/);
+  await assertPartsAddUp(page, "Rank fusion");
+  await page.goBack();
+  await settled(page);
+  assert.equal((await hitIds(page))[0], id);
+});
+
+test("a namespace without a text index is searched by substrings, and filtered by dates and flags", async (t) => {
+  const server = await serve(t, {}, []);
+  const upsert_rows = [
+    { id: 1, path: "/api/Users", at: "2024-01-01", ok: true },
+    { id: 2, path: "/api/users[*]", at: "2024-12-01", ok: false },
+    { id: 3, path: "/login", at: "2024-12-31", ok: true },
+  ];
+  await call(server, "POST", "/v2/namespaces/logs", { upsert_rows, schema: { at: "datetime" } });
+  const page = await visit(t, server);
+  await type(page, "Search", "users");
+  assert.deepEqual(await texts(page, "mark"), ["Users", "users"]);
+  await type(page, "Search", "[*");
+  assert.deepEqual(await hitIds(page), ["2"]);
+  await type(page, "Search", "");
+  await type(page, "at from", String(Date.parse("2024-06-01")));
+  await tick(page, /^true/);
+  assert.deepEqual(await hitIds(page), ["3"]);
+});
+
+const IDS = {
+  uint: (n) => n,
+  string: (n) => `doc-${String(n).padStart(4, "0")}`,
+  uuid: (n) => `${String(n).padStart(8, "0")}-0000-0000-0000-000000000000`,
+};
+
+for (const [idType, id] of Object.entries(IDS)) {
+  test(`the map samples all of a namespace with ${idType} ids, keeps topics apart, and searches from a click`, async (t) => {
+    const server = await serve(t, {}, []);
+    const upsert_rows = Array.from({ length: 6000 }, (_, n) => {
+      const topic = Math.floor(n / 2000);
+      // The topics differ in length alone, so the map has to use the metric.
+      const vector = Array.from({ length: 8 }, (_, at) => 3 ** topic * (1 + 0.1 * Math.sin(n * n * (at + 1.5))));
+      return { id: id(n), name: `topic ${topic}`, vector };
+    });
+    await call(server, "POST", "/v2/namespaces/topics", {
+      upsert_rows,
+      schema: { id: idType },
+      distance_metric: "euclidean_squared",
+    });
+    const page = await visit(t, server, "/console#/map");
+    const legend = await texts(page, ".legend li");
+    assert.deepEqual(legend.toSorted(), ["topic 0", "topic 1", "topic 2"]);
+    for (const [at, topic] of legend.entries()) {
+      const { x, y, width, height } = await page
+        .locator(".plot g path")
+        .nth(at)
+        .evaluate((path) => path.getBoundingClientRect().toJSON());
+      await page.mouse.click(x + width / 2, y + height / 2);
+      await settled(page);
+      assert.deepEqual(
+        (await tableRows(page, "Nearest documents")).map(([name]) => name),
+        Array(10).fill(topic),
+      );
+    }
+  });
+}
