@@ -39,8 +39,9 @@ const LAYERS: &[(&str, &str)] = &[
     ("background",       "CORE IO engine"),
     ("db",               "CORE IO engine background"),
     // Server. `http` needs `runtime` for the memory permits of request bodies, and `text` for highlights.
+    // `observability` needs `runtime` for a timer.
     ("access",           "BASE config"),
-    ("observability",    "BASE config telemetry"),
+    ("observability",    "BASE config telemetry runtime"),
     ("http",             "BASE ENGINE config telemetry runtime text filter query files access"),
     ("cli",              "CORE IO STORAGE ENGINE files access observability http"),
 ];

@@ -15,7 +15,7 @@ use opentelemetry_sdk::resource::{EnvResourceDetector, TelemetryResourceDetector
 use opentelemetry_sdk::trace::{BatchSpanProcessor, SdkTracerProvider, SpanData, SpanExporter};
 use tokio::runtime::Handle;
 
-use super::staging::Staging;
+use super::staging::StagingProcessor;
 use crate::config::Environment;
 use crate::telemetry::install_tracer;
 use crate::telemetry::metrics::TraceMetrics;
@@ -55,7 +55,7 @@ impl Export {
             is_failing: AtomicBool::new(false),
         };
         let number = |name| environment.get(name)?.parse::<u32>().ok();
-        let staging = Staging::start(
+        let staging = StagingProcessor::start(
             BatchSpanProcessor::builder(exporter).build(),
             number("OTEL_BSP_MAX_QUEUE_SIZE").unwrap_or(QUEUE_SPANS) as usize,
             number("OTEL_BSP_SCHEDULE_DELAY")

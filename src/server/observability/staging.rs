@@ -21,30 +21,30 @@ use crate::runtime::clock::within_ms;
 
 /// A span processor that stages ended spans for the next one.
 #[derive(Debug)]
-pub(super) struct Staging<P> {
-    shared: Arc<Shared<P>>,
+pub(super) struct StagingProcessor<P> {
+    buffers: Arc<Buffers<P>>,
     /// Spans beyond this many are dropped.
     capacity: usize,
     _task: JoinSet<()>,
 }
 
 #[derive(Debug)]
-struct Shared<P> {
+struct Buffers<P> {
     filling: Mutex<SpanBuffer>,
     /// The other buffer, and the next processor.
     draining: Mutex<(SpanBuffer, P)>,
     is_due: Notify,
 }
 
-impl<P: SpanProcessor + 'static> Staging<P> {
+impl<P: SpanProcessor + 'static> StagingProcessor<P> {
     /// Starts handing ended spans to `next`: after `delay_ms`, or once they fill a quarter of the `capacity`.
     pub(super) fn start(next: P, capacity: usize, delay_ms: u64) -> Self {
-        let shared = Arc::new(Shared {
+        let buffers = Arc::new(Buffers {
             filling: Mutex::default(),
             draining: Mutex::new((SpanBuffer::default(), next)),
             is_due: Notify::new(),
         });
-        let (mut task, own) = (JoinSet::new(), Arc::clone(&shared));
+        let (mut task, own) = (JoinSet::new(), Arc::clone(&buffers));
         task.spawn(async move {
             loop {
                 within_ms(delay_ms, own.is_due.notified()).await;
@@ -52,14 +52,14 @@ impl<P: SpanProcessor + 'static> Staging<P> {
             }
         });
         Self {
-            shared,
+            buffers,
             capacity,
             _task: task,
         }
     }
 }
 
-impl<P: SpanProcessor> Shared<P> {
+impl<P: SpanProcessor> Buffers<P> {
     fn hand_over<T>(&self, then: impl FnOnce(&P) -> T) -> T {
         let (buffer, next) = &mut *self.draining.lock();
         swap(buffer, &mut self.filling.lock());
@@ -68,30 +68,30 @@ impl<P: SpanProcessor> Shared<P> {
     }
 }
 
-impl<P: SpanProcessor> SpanProcessor for Staging<P> {
+impl<P: SpanProcessor> SpanProcessor for StagingProcessor<P> {
     fn on_start(&self, _span: &mut Span, _parent: &Context) {}
 
     fn on_end(&self, span: SpanData) {
-        let mut buffer = self.shared.filling.lock();
+        let mut buffer = self.buffers.filling.lock();
         if buffer.spans.len() < self.capacity {
             buffer.push(span);
         }
         if buffer.spans.len() == self.capacity.div_ceil(4) {
-            self.shared.is_due.notify_one();
+            self.buffers.is_due.notify_one();
         }
     }
 
     fn force_flush(&self) -> OTelSdkResult {
-        self.shared.hand_over(P::force_flush)
+        self.buffers.hand_over(P::force_flush)
     }
 
     fn shutdown_with_timeout(&self, timeout: Duration) -> OTelSdkResult {
-        self.shared
+        self.buffers
             .hand_over(|next| next.shutdown_with_timeout(timeout))
     }
 
     fn set_resource(&mut self, resource: &Resource) {
-        self.shared.draining.lock().1.set_resource(resource);
+        self.buffers.draining.lock().1.set_resource(resource);
     }
 }
 
@@ -172,7 +172,7 @@ mod tests {
         let (direct, staged) = (Recorder::default(), Recorder::default());
         let provider = SdkTracerProvider::builder()
             .with_span_processor(direct.clone())
-            .with_span_processor(Staging::start(staged.clone(), 40, 1_000))
+            .with_span_processor(StagingProcessor::start(staged.clone(), 40, 1_000))
             .build();
         let end = |count: usize| {
             for n in 0..count {
