@@ -135,7 +135,8 @@ def photo_recall_survives_flush_kill_and_cold_open(fixture: Fixture) -> None:
     ns = fixture.server.client().namespace("photo")
     for start in range(0, PHOTO_ROWS, PHOTO_BATCH):
         write_vectors(ns, start, base[start : start + PHOTO_BATCH])
-    equal(ns.metadata().approx_row_count, PHOTO_ROWS)
+    # Not by the metadata: asking for it starts a flush.
+    equal(ns.query(aggregate_by={"rows": ("Count",)}).aggregations, {"rows": PHOTO_ROWS})
     all_recalled(fixture.server, queries, truth, "before a flush")
 
     # Rows are written again, as they are, while they are flushed: whatever of them falls into which
