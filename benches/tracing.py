@@ -50,6 +50,7 @@ class Server:
 
     def __init__(self, stack: contextlib.ExitStack, bucket: str, environment: dict[str, str]) -> None:
         command = [sys.argv[1], "serve", "--listen", "127.0.0.1:0", "--storage-url", bucket, "--set", "log.level=warn"]
+        command += ["--set", "cache.result_bytes=0"]
         self.process = stack.enter_context(subprocess.Popen(command, env=environment, stdout=subprocess.PIPE))
         stack.callback(self.process.terminate)
         assert self.process.stdout

@@ -28,6 +28,7 @@ class Server:
             self.port = free.getsockname()[1]
         environment = dict(
             os.environ,
+            ELACSYM_CACHE__RESULT_BYTES="0",
             ELACSYM_SERVER__LISTEN=f"127.0.0.1:{self.port}",
             ELACSYM_STORAGE__URL=f"file://{os.path.abspath(folder)}",
         )

@@ -169,7 +169,8 @@ class Server:
             self.port = free.getsockname()[1]
         self.process = subprocess.Popen(
             [binary, "serve", "--listen", f"127.0.0.1:{self.port}", "--storage-url", f"file://{folder}"],
-            env=os.environ | (environment or {}),
+            # Rounds repeat their queries, which no peer caches.
+            env=os.environ | {"ELACSYM_CACHE__RESULT_BYTES": "0"} | (environment or {}),
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,
         )

@@ -35,6 +35,8 @@ impl Server {
             .expect("an address");
         let child = Command::new(env!("CARGO_BIN_EXE_elacsym"))
             .arg("serve")
+            // Benches repeat their queries.
+            .env("ELACSYM_CACHE__RESULT_BYTES", "0")
             .args(settings.iter().flat_map(|setting| ["--set", setting]))
             .env("ELACSYM_SERVER__LISTEN", address.to_string())
             .env(

@@ -21,7 +21,7 @@ mod write;
 
 pub use db::{
     Attribute, Document, Elacsym, Filter, Hit, Literal, Namespace, Options, Query, Write, asc,
-    bm25, desc, hybrid, nearest, order_by,
+    bm25, desc, hybrid, nearest, order_by, search,
 };
 pub use error::{Code, Error, ErrorKind, Result};
 pub use query::request::Consistency;

@@ -13,11 +13,8 @@ use elacsym::store::object::ObjectBucket;
 use elacsym::telemetry::Metrics;
 use serde_json::json;
 
-use super::app_over;
 use super::text::ask;
-
-#[path = "../../benches/support/slow.rs"]
-mod slow;
+use super::{app_over, slow};
 
 /// Duration of one wave, in virtual milliseconds.
 const WAVE_MS: u64 = 60;

@@ -33,5 +33,11 @@ pub(crate) fn over(bucket: Arc<dyn Bucket>, seed: u64) -> Engine {
         compute: Arc::new(ComputePool::new(2).expect("threads start")),
         metrics: Arc::new(Metrics::new().expect("metric names are unique")),
     };
-    Engine::new(world, EngineOptions::default())
+    Engine::new(
+        world,
+        EngineOptions {
+            result_cache_bytes: 32 << 20,
+            ..EngineOptions::default()
+        },
+    )
 }

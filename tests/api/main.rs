@@ -21,20 +21,34 @@ mod bulk;
 mod cold;
 mod commands;
 mod console;
+mod documents;
 mod engine;
+mod estimate;
+mod expiry;
+mod explain;
 mod filters;
 mod hostile;
 mod inputs;
+mod lifecycle;
 mod logs;
+mod manual;
 mod memory;
+mod nested;
 mod openapi;
 mod places;
 mod recall;
 mod referee;
 mod relevance;
+mod results;
+mod rig;
+mod search;
+#[path = "../../benches/support/slow.rs"]
+mod slow;
 #[path = "../s3/store.rs"]
 mod store;
+mod streams;
 mod text;
+mod vecstore;
 mod words;
 
 /// SHA-256 of `secret`.

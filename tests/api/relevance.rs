@@ -16,7 +16,7 @@ const BATCH: usize = 500;
 
 /// A test data directory; prints a notice and returns `None` if its variable is unset.
 #[allow(clippy::disallowed_methods, reason = "where test data lies")]
-fn data(test: &str, variable: &str) -> Option<PathBuf> {
+pub(super) fn data(test: &str, variable: &str) -> Option<PathBuf> {
     let folder = std::env::var_os(variable);
     if folder.is_none() {
         println!("SKIPPED {test}: {variable} unset");
@@ -30,7 +30,7 @@ fn number(id: &Value) -> u64 {
     text.or(id.as_u64()).expect("an id")
 }
 
-fn lines(path: &Path) -> Vec<Value> {
+pub(super) fn lines(path: &Path) -> Vec<Value> {
     let file = std::fs::File::open(path).expect("a file of the set");
     let reader: Box<dyn BufRead> = match path.extension().is_some_and(|kind| kind == "gz") {
         true => Box::new(BufReader::new(GzDecoder::new(file))),

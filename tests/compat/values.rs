@@ -410,6 +410,7 @@ fn segment(claim: u64, n: u32, deletions: Deletions) -> Segment {
                 min: Some(Bound::Int(-7)),
                 max: None,
                 values: Some([-7, 3].map(Bound::Int).to_vec()),
+                schedule: None,
             }],
         },
         unindexed: Vec::new(),

@@ -67,15 +67,18 @@ test("the reference finds operations by their fields, and its examples are accep
   await type(page, "Search operations and fields", "UPSERT_ROWS");
   assert.deepEqual(await texts(page, ".operation:visible > summary > code"), ["/v2/namespaces/{ns}"]);
   await type(page, "Search operations and fields", "");
-  // These need a file, a token or a deleted namespace.
+  // These need a file, a token, a deleted namespace or a WebSocket, or take away the document that others need.
   const operations = await page
     .locator(".operation")
-    .filter({ hasNot: page.locator("summary", { hasText: /^DELETE|\/bulk|\/undelete|\{token\}/ }) })
+    .filter({
+      hasNot: page.locator("summary", { hasText: /^DELETE|\/bulk|\/undelete|\{token\}|stream|\}\/soft-delete/ }),
+    })
     .all();
   assert.ok(operations.length > 20);
   for (const operation of operations) {
     await operation.locator("summary").first().click();
     await settled(page);
+    for (const input of await operation.getByLabel("id", { exact: true }).all()) await input.fill("1");
     for (const input of await operation.locator("input:invalid").all()) await input.fill("scratch");
     await click(operation, "Send");
     assert.match(await operation.locator(".notice").textContent(), /^Response 20[02]/, await operation.innerText());

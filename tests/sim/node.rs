@@ -222,6 +222,7 @@ impl Node {
                     ..Rotation::default()
                 },
                 write_limits: ledger::write_limits(),
+                result_cache_bytes: 1 << 20,
                 ..EngineOptions::default()
             },
         );

@@ -16,10 +16,14 @@ pub enum Code {
     BodyTooLarge,
     /// A write by filter matches more than one commit can hold.
     ByFilterTooMuch,
+    /// A page of another origin opened a WebSocket on a server without API keys.
+    CrossOrigin,
     /// The cursor is corrupt or belongs to another query.
     CursorInvalid,
     /// A stored object is corrupt or lost.
     DataCorrupt,
+    /// The document does not exist or is hidden.
+    DocumentNotFound,
     /// Another server flushed first, or aborted this flush's claim.
     FlushSuperseded,
     /// The idempotency key was used with another body.
@@ -107,8 +111,10 @@ impl Code {
             Self::BodyStalled => "body_stalled",
             Self::BodyTooLarge => "body_too_large",
             Self::ByFilterTooMuch => "by_filter_too_much",
+            Self::CrossOrigin => "cross_origin",
             Self::CursorInvalid => "cursor_invalid",
             Self::DataCorrupt => "data_corrupt",
+            Self::DocumentNotFound => "document_not_found",
             Self::FlushSuperseded => "flush_superseded",
             Self::IdempotencyKeyReused => "idempotency_key_reused",
             Self::IndexBuilding => "index_building",

@@ -8,11 +8,12 @@ use super::pattern::{Pattern, Syntax};
 use super::tokens::TokenTest;
 use crate::error::{Error, Result};
 use crate::rows::raw;
-use crate::text::{self, TextQueryError};
+use crate::text::{self, QueryTokens, TextQueryError};
 use crate::types::document::RawValue;
 use crate::types::filter::{CompareOp, Filter, ListOp, PatternOp, TokenOp};
 use crate::types::{
-    AttributeType, DocId, FullText, IdKind, NamespaceSchema, ScalarType, Value, limits,
+    Analysis, AttrId, AttributeType, DocId, FullText, IdKind, NamespaceSchema, ScalarType, Value,
+    limits,
 };
 
 /// Binds a filter. Errors: `InvalidRequest` for an attribute that is unknown, is a vector or lacks the option that the
@@ -31,6 +32,10 @@ pub fn bind(filter: &Filter, schema: &NamespaceSchema) -> Result<BoundFilter> {
         } => Leaf::find(attribute, op.name(), schema)?
             .filterable()?
             .compare(*op, value)?,
+        Filter::Id(id) => match raw::lenient_id(schema.id_kind, id) {
+            Ok(id) => Leaf::find("id", "Eq", schema)?.compare(CompareOp::Eq, &raw::of_id(&id))?,
+            Err(_) => BoundFilter::Constant(false),
+        },
         Filter::Present { attribute } => {
             Leaf::find(attribute, "IS NOT NULL", schema)?.compare_null(CompareOp::NotEq)
         }
@@ -58,6 +63,20 @@ pub fn bind(filter: &Filter, schema: &NamespaceSchema) -> Result<BoundFilter> {
             value,
             last_as_prefix,
         } => Leaf::find(attribute, op.name(), schema)?.tokens(*op, value, *last_as_prefix)?,
+        Filter::Terms {
+            attribute,
+            op,
+            terms,
+            slop,
+        } => Leaf::find(attribute, op.name(), schema)?.terms(*op, terms.clone(), *slop)?,
+        Filter::TermRange { attribute, range } => {
+            let leaf = Leaf::find(attribute, "a term range", schema)?;
+            let pattern = Pattern::of_term_range(leaf.full_text()?.1, range.clone());
+            BoundFilter::Matches {
+                target: leaf.target,
+                pattern: Arc::new(pattern),
+            }
+        }
         Filter::Fuzzy {
             attribute,
             value,
@@ -131,6 +150,10 @@ impl<'a> Leaf<'a> {
                     full_text: None,
                 },
             });
+        }
+        if schema.nesting.get(name).is_some() {
+            let text = format!("`{name}` holds objects: filter on a path below it, `{name}.<key>`");
+            return Err(filter_error(name, &text));
         }
         let attribute = schema
             .get(name)
@@ -323,7 +346,7 @@ impl<'a> Leaf<'a> {
 
     fn any_element(
         &self,
-        attr: crate::types::AttrId,
+        attr: AttrId,
         comparison: Comparison,
         value: &RawValue,
     ) -> Result<BoundFilter> {
@@ -347,12 +370,16 @@ impl<'a> Leaf<'a> {
         !unknown || (*value != RawValue::Null && raw::list_len(value).is_none())
     }
 
-    fn tokens(&self, op: TokenOp, value: &RawValue, last_as_prefix: bool) -> Result<BoundFilter> {
+    fn full_text(&self) -> Result<(AttrId, Analysis)> {
         let (Some(text), Target::Attribute(attr)) = (self.options.full_text, self.target) else {
             let text = format!("{} needs `full_text_search` in the schema", self.op);
             return Err(filter_error(self.name, &text));
         };
-        let analysis = text.analysis;
+        Ok((attr, text.analysis))
+    }
+
+    fn tokens(&self, op: TokenOp, value: &RawValue, last_as_prefix: bool) -> Result<BoundFilter> {
+        let (_, analysis) = self.full_text()?;
         let asked = match text::parse(&analysis, value, last_as_prefix) {
             Ok(asked) => asked,
             Err(TextQueryError::Type(expected)) => {
@@ -367,6 +394,11 @@ impl<'a> Leaf<'a> {
                 return Err(filter_error(self.name, &text));
             }
         };
+        self.terms(op, asked, 0)
+    }
+
+    fn terms(&self, op: TokenOp, asked: QueryTokens, slop: u32) -> Result<BoundFilter> {
+        let (attr, analysis) = self.full_text()?;
         // A query without tokens matches nothing.
         if asked.is_empty() {
             return Ok(BoundFilter::Constant(false));
@@ -377,6 +409,7 @@ impl<'a> Leaf<'a> {
                 analysis,
                 op,
                 asked,
+                slop,
             }),
         })
     }

@@ -5,6 +5,7 @@
 
 pub mod bind;
 pub mod bound;
+pub mod describe;
 pub mod eval;
 mod fuzzy;
 pub mod glob;

@@ -1,10 +1,14 @@
 //! Glob, regex and fuzzy patterns: compiled once per query within size limits, then matched row by row.
 
+use std::ops::RangeBounds;
+
 use regex::{Regex, RegexBuilder};
 
 use super::fuzzy::FuzzyMatcher;
 use super::glob;
-use crate::types::limits;
+use crate::text::Analyzer;
+use crate::types::filter::TermRange;
+use crate::types::{Analysis, limits};
 
 /// The pattern language.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -29,13 +33,15 @@ pub enum Syntax {
 enum Test {
     Regex(Regex),
     Fuzzy(FuzzyMatcher),
+    TermRange(Analysis, TermRange),
 }
 
 /// A compiled pattern. Matching is linear in the text and allocates nothing but a per-thread cache.
 #[derive(Debug)]
 pub struct Pattern {
     source: String,
-    syntax: Syntax,
+    /// `None` for a term range, which has no textual form.
+    syntax: Option<Syntax>,
     test: Test,
     prefix: String,
 }
@@ -69,10 +75,20 @@ impl Pattern {
         };
         Ok(Self {
             source: source.to_owned(),
-            syntax,
+            syntax: Some(syntax),
             test,
             prefix,
         })
+    }
+
+    /// Creates the pattern of texts that have a term in `range`.
+    pub fn of_term_range(analysis: Analysis, range: TermRange) -> Self {
+        Self {
+            source: format!("{analysis:?} {range:?}"),
+            syntax: None,
+            test: Test::TermRange(analysis, range),
+            prefix: String::new(),
+        }
     }
 
     /// Whether `text` matches.
@@ -80,6 +96,18 @@ impl Pattern {
         match &self.test {
             Test::Regex(regex) => regex.is_match(text),
             Test::Fuzzy(near) => near.matches(text),
+            Test::TermRange(analysis, (low, high)) => {
+                let range = (
+                    low.as_ref().map(String::as_str),
+                    high.as_ref().map(String::as_str),
+                );
+                let mut is_found = false;
+                Analyzer::new(analysis).each(text, |token| {
+                    is_found |= RangeBounds::<str>::contains(&range, token.text);
+                    !is_found
+                });
+                is_found
+            }
         }
     }
 

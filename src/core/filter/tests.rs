@@ -317,7 +317,11 @@ fn matches(filter: &Filter, look: &dyn Fn(&str) -> (AttributeType, Value)) -> bo
             }
         }
         Filter::Present { attribute } => look(attribute).1 != Value::Null,
-        Filter::Tokens { .. } | Filter::Fuzzy { .. } => unreachable!("tested through the API"),
+        Filter::Id(_)
+        | Filter::Tokens { .. }
+        | Filter::Terms { .. }
+        | Filter::TermRange { .. }
+        | Filter::Fuzzy { .. } => unreachable!("tested through the API"),
         Filter::In {
             attribute,
             values,

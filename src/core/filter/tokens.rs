@@ -16,6 +16,16 @@ pub struct TokenTest {
     pub op: TokenOp,
     /// The query tokens; never empty.
     pub asked: QueryTokens,
+    /// The positions by which the tokens of a phrase may be displaced, in total.
+    pub slop: u32,
+}
+
+/// A token of a phrase, found in a text.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Occurrence {
+    /// The token's position in the phrase, and its number among the query tokens.
+    token: (usize, usize),
+    position: usize,
 }
 
 /// Reusable state for matching many rows.
@@ -24,8 +34,8 @@ pub(super) struct Matcher<'a> {
     analyzer: Analyzer,
     /// Sorted query tokens with their positions; duplicates are kept only for phrases.
     wanted: Vec<(&'a str, usize)>,
-    /// Candidate phrase start positions, one per matched token.
-    starts: Vec<usize>,
+    /// The occurrences of a phrase's tokens in the current row.
+    occurrences: Vec<Occurrence>,
     /// Match flags for the query tokens.
     found: Vec<bool>,
 }
@@ -46,6 +56,7 @@ impl TokenTest {
     pub fn each(&self) -> Self {
         Self {
             op: TokenOp::All,
+            slop: 0,
             ..self.clone()
         }
     }
@@ -59,7 +70,7 @@ impl TokenTest {
         }
         Matcher {
             analyzer: Analyzer::new(&self.analysis),
-            starts: Vec::new(),
+            occurrences: Vec::new(),
             found: vec![false; wanted.len() + 1],
             wanted,
             test: self,
@@ -74,10 +85,10 @@ impl Matcher<'_> {
             test,
             analyzer,
             wanted,
-            starts,
+            occurrences,
             found,
         } = self;
-        starts.clear();
+        occurrences.clear();
         found.fill(false);
         let (prefix, n_wanted) = (test.asked.prefix.as_ref(), wanted.len());
         let n_asked = n_wanted + usize::from(prefix.is_some());
@@ -105,7 +116,10 @@ impl Matcher<'_> {
                 for (at, place) in places.chain(begun.map(|(place, _)| (n_wanted, *place))) {
                     n_found += usize::from(!std::mem::replace(&mut found[at], true));
                     if test.op == TokenOp::Sequence {
-                        starts.extend(position.checked_sub(place));
+                        occurrences.push(Occurrence {
+                            token: (place, at),
+                            position,
+                        });
                     }
                 }
                 n_found < enough
@@ -115,8 +129,38 @@ impl Matcher<'_> {
             }
             base = next + gap;
         }
-        starts.sort_unstable();
-        let mut sequences = starts.chunk_by(|a, b| a == b);
-        sequences.any(|same| same.len() == n_asked)
+        n_found == n_asked && has_phrase(occurrences, test.slop as usize)
     }
+}
+
+/// Whether an occurrence of each token can be chosen so that the displacements between neighbours add up to at most `slop`. As in
+/// tantivy, a word in between costs 1 and a transposition 2.
+fn has_phrase(occurrences: &mut [Occurrence], slop: usize) -> bool {
+    occurrences.sort_unstable();
+    let mut tokens = occurrences.chunk_by(|a, b| a.token == b.token);
+    // The last occurrence of each partial match, with the slop that it has used; ascending by position.
+    let mut ends: Vec<(Occurrence, usize)> = tokens
+        .next()
+        .unwrap_or_default()
+        .iter()
+        .map(|first| (*first, 0))
+        .collect();
+    for token in tokens {
+        let extend = |next: &Occurrence| {
+            let expected = |last: &Occurrence| last.position + (next.token.0 - last.token.0);
+            let from = ends.partition_point(|(last, _)| expected(last) + slop < next.position);
+            let near = ends[from..]
+                .iter()
+                .take_while(|(last, _)| expected(last) <= next.position + slop);
+            // A repeated word needs two occurrences.
+            let near = near
+                .filter(|(last, _)| last.position != next.position || last.token.0 == next.token.0);
+            let used = near
+                .map(|(last, used)| used + expected(last).abs_diff(next.position))
+                .min()?;
+            (used <= slop).then_some((*next, used))
+        };
+        ends = token.iter().filter_map(extend).collect();
+    }
+    !ends.is_empty()
 }

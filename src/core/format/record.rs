@@ -128,11 +128,12 @@ impl Record for State {
     const KIND: ObjectKind = ObjectKind::Manifest;
 
     fn level(&self) -> u16 {
-        match (self.slot_hash, self.restored) {
+        let of_log = match (self.slot_hash, self.restored) {
             (Some(_), _) => 3,
             (None, Some(_)) => 2,
             (None, None) => 1,
-        }
+        };
+        self.schema.level().max(of_log)
     }
 }
 

@@ -137,7 +137,7 @@ impl Body {
 /// The format level of a slot whose entry requires `level`.
 fn level_of(header: &SlotHeader, level: u16) -> u16 {
     match header.link {
-        Some(_) => Link::LEVEL,
+        Some(_) => level.max(Link::LEVEL),
         None => level,
     }
 }
@@ -187,7 +187,7 @@ fn decode_full_header(key: &str, bytes: &[u8]) -> Result<Header> {
         return Err(unknown(key, "reserved bytes 52 to 55", 0, reserved));
     }
     let link = match level {
-        Link::LEVEL => {
+        Link::LEVEL.. => {
             let previous = SlotHash(cursor.array()?);
             Some(Link {
                 previous: (previous.0 != [0; 32]).then_some(previous),

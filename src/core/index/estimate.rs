@@ -6,9 +6,9 @@ use super::attribute::AttributeIndex;
 use super::column::Column;
 use super::dictionary::{Dictionary, KeyRange};
 use super::rule::{self, Rule, Test};
-use super::select::Lookup;
-use crate::filter::{self, BoundFilter, Verdict};
-use crate::types::{ScalarType, Stats, order_bits};
+use super::select::{IndexCoverage, Lookup};
+use crate::filter::{self, BoundFilter, Comparison, Target, Verdict};
+use crate::types::{AttributeStats, ScalarType, Stats, order_bits};
 
 /// Default selectivity of a leaf without statistics.
 const UNKNOWN: f64 = 0.3;
@@ -68,6 +68,90 @@ pub fn estimate(filter: &BoundFilter, stats: &Stats, lookup: Lookup<'_>) -> Esti
             Some(Test::Index(index, rule)) => of_rule(&index, &rule),
         },
     }
+}
+
+/// Estimates a filter's selectivity in a segment of `n_rows` rows from its statistics, and from any directories that `lookup` has.
+pub fn selectivity(filter: &BoundFilter, stats: &Stats, n_rows: u64, lookup: Lookup<'_>) -> f64 {
+    /// Assumed selectivity of a term or pattern.
+    const RARE: f64 = 0.01;
+    /// Distinct values up to which the statistics list them.
+    const LISTED: f64 = 16.0;
+    let of = |child| selectivity(child, stats, n_rows, lookup);
+    // Without a dictionary, the geometric mean of the fewest and the most values is off by the smallest factor.
+    let n_keys = |attr| {
+        match lookup(attr) {
+            IndexCoverage::By(index) => index
+                .dictionary
+                .as_ref()
+                .map(|keys| f64::from(keys.n_values())),
+            _ => None,
+        }
+        .unwrap_or((LISTED * n_rows as f64).sqrt())
+    };
+    let one_value = |target: &Target| match target {
+        Target::Id => 1.0 / n_rows as f64,
+        Target::Attribute(attr) => match stats.attribute(*attr) {
+            Some(AttributeStats {
+                values: Some(values),
+                ..
+            }) => 1.0 / values.len() as f64,
+            known => known
+                .and_then(AttributeStats::numbers)
+                .map_or(1.0 / n_keys(*attr), |(min, max)| {
+                    (1.0 / (max - min + 1.0)).max(1.0 / n_rows as f64)
+                }),
+        },
+    };
+    let share = match (filter::prune(filter, stats), filter) {
+        (Verdict::Always, _) => 1.0,
+        (Verdict::Never, _) => 0.0,
+        (_, BoundFilter::And(children)) => children.iter().map(of).product(),
+        (_, BoundFilter::Or(children)) => {
+            1.0 - children
+                .iter()
+                .map(|child| 1.0 - of(child))
+                .product::<f64>()
+        }
+        (_, BoundFilter::Not(child)) => 1.0 - of(child),
+        (_, BoundFilter::Missing(attr)) => stats
+            .attribute(*attr)
+            .map_or(UNKNOWN, |known| known.nulls as f64 / n_rows as f64),
+        (
+            _,
+            BoundFilter::Compare {
+                target,
+                comparison: Comparison::Eq,
+                ..
+            },
+        ) => one_value(target),
+        (_, BoundFilter::In { target, members }) => one_value(target) * members.len() as f64,
+        (
+            _,
+            BoundFilter::Compare {
+                target: Target::Attribute(attr),
+                comparison,
+                operand,
+            },
+        ) => {
+            let ends = stats.attribute(*attr).and_then(AttributeStats::numbers);
+            match (
+                ends.zip(operand.as_number())
+                    .map(|((min, max), number)| (number - min) / (max - min)),
+                comparison,
+            ) {
+                (Some(below), Comparison::Lt | Comparison::Lte) => below,
+                (Some(below), _) => 1.0 - below,
+                (None, _) => UNKNOWN,
+            }
+        }
+        (_, BoundFilter::Tokens { test, .. }) if test.requires_all() => {
+            RARE / (test.asked.tokens.len() as f64).max(1.0).powi(2)
+        }
+        (_, BoundFilter::Tokens { test, .. }) => RARE * (test.asked.tokens.len() as f64).max(1.0),
+        (_, BoundFilter::Matches { .. }) => RARE,
+        _ => UNKNOWN,
+    };
+    Estimate::of(share, 0).share
 }
 
 fn of_rule(index: &AttributeIndex, rule: &Rule) -> Estimate {

@@ -38,7 +38,7 @@ pub use block::{Block, Values};
 pub use build::{AttributeDraft, build};
 pub use column::{BLOCK_ROWS, Column, GROUP_ROWS, GroupStats};
 pub use dictionary::Dictionary;
-pub use estimate::{Estimate, estimate};
+pub use estimate::{Estimate, estimate, selectivity};
 pub use names::OrdinalLookup;
 pub use pages::{Pages, Work};
 pub use scan::{ColumnScan, Rows};

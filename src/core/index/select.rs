@@ -109,16 +109,34 @@ fn divide(
             by_index.extend(has_each.filter(|leaf| answers(leaf, sources)));
             by_rows.push(filter.clone());
         }
-        // A phrase match must contain each token.
+        other => {
+            by_index.extend(without_positions(other).filter(|relaxed| answers(relaxed, sources)));
+            by_rows.push(other.clone());
+        }
+    }
+}
+
+/// Relaxes the phrases of a filter to their tokens, which every match must contain; `None` if it has no such phrase.
+fn without_positions(filter: &BoundFilter) -> Option<BoundFilter> {
+    let relax_all = |children: &[BoundFilter]| {
+        let relaxed: Vec<Option<BoundFilter>> = children.iter().map(without_positions).collect();
+        let has_phrase = relaxed.iter().any(Option::is_some);
+        let all = relaxed.into_iter().zip(children);
+        has_phrase.then(|| {
+            all.map(|(relaxed, child)| relaxed.unwrap_or_else(|| child.clone()))
+                .collect()
+        })
+    };
+    match filter {
         BoundFilter::Tokens { attr, test } if !test.ignores_positions() => {
-            let has_each = BoundFilter::Tokens {
+            Some(BoundFilter::Tokens {
                 attr: *attr,
                 test: Arc::new(test.each()),
-            };
-            by_index.extend(answers(&has_each, sources).then_some(has_each));
-            by_rows.push(filter.clone());
+            })
         }
-        other => by_rows.push(other.clone()),
+        BoundFilter::And(children) => relax_all(children).map(BoundFilter::And),
+        BoundFilter::Or(children) => relax_all(children).map(BoundFilter::Or),
+        _ => None,
     }
 }
 

@@ -222,6 +222,15 @@ impl Entry {
     /// The format level that a reader must support.
     pub fn level(&self) -> u16 {
         match self {
+            Self::Write(WriteEntry {
+                schema: Some(schema),
+                ..
+            })
+            | Self::Schema { schema, .. }
+                if schema.level() > 1 =>
+            {
+                schema.level()
+            }
             Self::Write(write) if !write.authors.is_empty() => Link::LEVEL,
             Self::Undrop { record: Some(_) } => 2,
             _ => 1,

@@ -14,6 +14,7 @@ const MERGE: &str = "compaction.enabled";
 const MAX_SEGMENTS: &str = "compaction.max_segments";
 const DEAD_ROWS: &str = "compaction.dead_rows";
 const DEAD_PERCENT: &str = "compaction.dead_percent";
+const PURGE_SOFT_DELETED: &str = "compaction.purge_soft_deleted";
 /// The value of an enabled flag.
 const ON: &str = "true";
 
@@ -28,6 +29,7 @@ pub fn of_config(config: &BTreeMap<String, String>) -> Settings {
             max_segments: parsed(config, MAX_SEGMENTS),
             dead_rows: parsed(config, DEAD_ROWS),
             dead_percent: parsed(config, DEAD_PERCENT),
+            purge_soft_deleted: parsed(config, PURGE_SOFT_DELETED),
         },
     }
 }
@@ -52,12 +54,14 @@ pub fn to_config(change: SettingsChange) -> BTreeMap<String, Option<String>> {
         max_segments,
         dead_rows,
         dead_percent,
+        purge_soft_deleted,
     } = change.merging;
     let texts = [
         (MERGE, enabled.map(text)),
         (MAX_SEGMENTS, max_segments.map(text)),
         (DEAD_ROWS, dead_rows.map(text)),
         (DEAD_PERCENT, dead_percent.map(text)),
+        (PURGE_SOFT_DELETED, purge_soft_deleted.map(text)),
     ];
     for (name, value) in texts {
         settings.extend(value.map(|value| (name.to_owned(), value)));
@@ -125,12 +129,14 @@ mod tests {
             enabled: Some(Some(false)),
             max_segments: Some(Some(4)),
             dead_rows: Some(Some(u64::MAX)),
+            purge_soft_deleted: Some(Some(true)),
             dead_percent: None,
         };
         let mut expected = MergeSettings {
             enabled: Some(false),
             max_segments: Some(4),
             dead_rows: Some(u64::MAX),
+            purge_soft_deleted: Some(true),
             dead_percent: None,
         };
         assert_eq!(apply(set), expected);

@@ -11,7 +11,10 @@ use crate::error::{Error, Result};
 use crate::filter::{self, BoundFilter, Target};
 use crate::rows::raw;
 use crate::types::document::RawValue;
-use crate::types::{AttrId, AttributeType, DistanceMetric, NamespaceSchema, ScalarType, limits};
+use crate::types::nesting::Container;
+use crate::types::{
+    AttrId, AttributeType, DistanceMetric, NamespaceSchema, ScalarType, limits, system,
+};
 
 /// The ranking of a bound query.
 #[derive(Debug, Clone, PartialEq)]
@@ -282,7 +285,10 @@ fn bind_include(include: &Include, schema: &NamespaceSchema) -> Result<Vec<(Arc<
         schema
             .attributes
             .iter()
-            .map(|(name, attribute)| (Arc::from(name.as_str()), attribute.id))
+            .filter(|(name, _)| {
+                *name != system::DELETED_AT && schema.nesting.source_list(name).is_none()
+            })
+            .map(|(name, attribute)| (Arc::<str>::from(name.as_str()), attribute.id))
     };
     match include {
         Include::Nothing => Ok(Vec::new()),
@@ -291,17 +297,20 @@ fn bind_include(include: &Include, schema: &NamespaceSchema) -> Result<Vec<(Arc<
             "`exclude_attributes`: `id` is always returned",
         )),
         Include::Except(names) => Ok(all()
-            .filter(|(name, _)| names.iter().all(|other| **other != **name))
+            .filter(|(name, _)| !names.iter().any(|path| schema.nesting.covers(path, name)))
             .collect()),
         Include::Only(names) => {
-            let mut found = names
-                .iter()
-                .filter(|name| *name != "id")
-                .map(|name| {
-                    let attribute = schema.get(name).ok_or_else(|| order::not_found(name))?;
-                    Ok((Arc::from(name.as_str()), attribute.id))
-                })
-                .collect::<Result<Vec<(Arc<str>, AttrId)>>>()?;
+            let mut found = Vec::with_capacity(names.len());
+            for name in names.iter().filter(|name| *name != "id") {
+                match schema.get(name) {
+                    Some(attribute) => found.push((Arc::from(name.as_str()), attribute.id)),
+                    None if schema.nesting.get(name) == Some(Container::Object) => {
+                        found.extend(all().filter(|(inner, _)| schema.nesting.covers(name, inner)));
+                    }
+                    None if name == system::EXPIRES_AT => {}
+                    None => return Err(order::not_found(name)),
+                }
+            }
             found.sort();
             found.dedup();
             Ok(found)

@@ -64,7 +64,7 @@ pub(super) fn bind(
     let mut names = BTreeSet::new();
     let bound = query.compute.iter().map(|(name, compute)| {
         validate_attribute_name(name)?;
-        if schema.get(name).is_some() || !names.insert(name) {
+        if schema.get(name).is_some() || schema.nesting.get(name).is_some() || !names.insert(name) {
             return Err(Error::invalid(format!(
                 "`compute_attributes`: `{name}` is already the name of an attribute"
             )));
@@ -104,12 +104,8 @@ fn bind_highlight(
     let asked = rank_by.or(ranked).map(|score| score.texts_of(name));
     let attribute = schema.get(name).ok_or_else(|| not_found(name))?;
     let mut clauses = Vec::new();
-    for (text, last_as_prefix) in asked.unwrap_or_default() {
-        clauses.push(TextClause::bind(
-            (name, text, last_as_prefix),
-            schema,
-            texts,
-        )?);
+    for text in asked.unwrap_or_default() {
+        clauses.push(TextClause::bind(name, text, schema, texts)?);
     }
     match (attribute.full_text, clauses.is_empty()) {
         (Some(text), false) => Ok(BoundCompute::Highlight {

@@ -6,6 +6,7 @@ pub mod bind;
 pub mod compute;
 pub mod cursor;
 pub mod exact;
+pub mod facets;
 pub mod fuse;
 mod key;
 pub mod order;
@@ -14,6 +15,7 @@ pub mod plan;
 pub mod reply;
 pub mod request;
 pub mod score;
+pub mod search;
 pub mod totals;
 
 pub use bind::{BoundQuery, BoundRank, bind};

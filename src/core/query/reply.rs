@@ -3,8 +3,12 @@
 use std::sync::Arc;
 
 use super::cursor::Cursor;
+use super::facets::FacetCounts;
+use super::search::Interpretation;
 use crate::text::Fragment;
-use crate::types::{DocId, Timestamp, Value, WalSeq};
+use crate::types::nesting::Containers;
+use crate::types::{DistanceMetric, DocId, Timestamp, Value, WalSeq};
+use crate::vector::ivf::SearchWork;
 
 /// A row's distance or score.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -25,7 +29,7 @@ pub enum ComputedValue {
 }
 
 /// A subquery's contribution to a result row.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Default)]
 pub struct Explanation {
     /// The subquery index, from 0.
     pub query: usize,
@@ -35,8 +39,27 @@ pub struct Explanation {
     pub dist: Option<Dist>,
     /// The query tokens that the row contains.
     pub terms: Vec<Box<str>>,
-    /// Live rows excluded by the subquery's filter.
+    /// Whether the row satisfies each of the subquery's conditions.
+    pub satisfies: Vec<bool>,
+    /// The facts that all rows of the subquery share.
+    pub profile: Arc<Profile>,
+}
+
+/// The filter and the work of a subquery, for the explanations of its rows.
+#[derive(Debug, Clone, PartialEq, Default)]
+pub struct Profile {
+    /// The metric of a vector search.
+    pub metric: Option<DistanceMetric>,
+    /// The filter as text.
+    pub filter: Option<String>,
+    /// The filter's first conditions as text.
+    pub conditions: Vec<String>,
+    /// Live rows excluded by the filter.
     pub filtered_out: u64,
+    /// The rows considered for the ranking: by their code or vector in a vector search, otherwise all that pass the filter.
+    pub candidates: u64,
+    /// The work of a vector search.
+    pub work: SearchWork,
 }
 
 /// A result row.
@@ -81,6 +104,8 @@ pub struct Coverage {
     pub memory_bytes: u64,
     /// Compute time in microseconds.
     pub execution_us: u64,
+    /// Whether the result came from the result cache.
+    pub is_cached: bool,
 }
 
 /// The data omitted from a degraded result.
@@ -114,6 +139,16 @@ pub enum Total {
     Datetime(Timestamp),
     /// No input values.
     Missing,
+}
+
+impl Total {
+    /// The value of a count; 0 for other aggregates.
+    pub fn count(&self) -> u64 {
+        match self {
+            Self::Integer(count) => u64::try_from(*count).unwrap_or(0),
+            _ => 0,
+        }
+    }
 }
 
 /// A group's key (`Value::Null` for missing parts) and aggregates, in request order.
@@ -170,6 +205,14 @@ pub enum SubqueryResult {
 }
 
 impl SubqueryResult {
+    /// The first ungrouped aggregate as a count; 0 for other kinds of result.
+    pub fn count(&self) -> u64 {
+        match self {
+            Self::Totals(totals) => totals.first().map_or(0, |(_, total)| total.count()),
+            _ => 0,
+        }
+    }
+
     /// Returns the rows; empty for other kinds of result.
     pub fn into_rows(self) -> Vec<Row> {
         match self {
@@ -179,17 +222,110 @@ impl SubqueryResult {
     }
 }
 
+/// The additions of a search box and facets to a result.
+#[derive(Debug, Clone, PartialEq, Default)]
+pub struct SearchReport {
+    /// The interpretation of the search box.
+    pub interpretation: Option<Interpretation>,
+    /// The counts of the facets.
+    pub facets: Option<FacetCounts>,
+}
+
 /// The results of all subqueries of a request, read from one state.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct QueryResponse {
     /// A result per subquery, in order.
     pub found: Vec<SubqueryResult>,
+    /// A report for each result, or none if no subquery has a search box or facets.
+    pub reports: Vec<SearchReport>,
     /// Combined coverage and cost.
     pub coverage: Coverage,
     /// Unreadable segments; `None` if the results are complete.
     pub degraded: Option<Degradation>,
     /// The cursor of the next page; `None` on the last page or without pagination.
     pub next: Option<Cursor>,
+    /// The paths of the attributes that belong to objects.
+    pub nesting: Containers,
+    /// The namespace's distance metric.
+    pub metric: Option<DistanceMetric>,
+}
+
+impl QueryResponse {
+    /// Approximate memory usage in bytes.
+    pub fn memory_bytes(&self) -> u64 {
+        let found = self.found.iter().map(|found| match found {
+            SubqueryResult::Rows(rows) => rows.iter().map(Row::memory_bytes).sum(),
+            SubqueryResult::Groups { groups, .. } => {
+                let bytes = |group: &Group| {
+                    size_of::<Group>() + size_of_val(&group.totals[..]) + values_bytes(&group.key)
+                };
+                groups.iter().map(bytes).sum()
+            }
+            SubqueryResult::Totals(_) | SubqueryResult::Recall(_) | SubqueryResult::Plan(_) => 0,
+        });
+        let reports = self.reports.iter().map(|report| {
+            let facets = report.facets.iter().flat_map(|counts| &counts.facets);
+            let values = facets
+                .flat_map(|facet| &facet.values)
+                .map(|(value, _)| value);
+            values_bytes(values)
+                + report
+                    .interpretation
+                    .as_ref()
+                    .map_or(0, |search| 2 * search.query.len())
+        });
+        let nesting = self
+            .nesting
+            .0
+            .keys()
+            .map(|path| size_of::<(String, usize)>() + path.len());
+        (size_of::<Self>() + found.chain(reports).chain(nesting).sum::<usize>()) as u64
+    }
+}
+
+impl Row {
+    fn memory_bytes(&self) -> usize {
+        let id = match &self.id {
+            DocId::String(id) => id.len(),
+            DocId::Uint(_) | DocId::Uuid(_) => 0,
+        };
+        let fragments = self.computed.iter().flat_map(|(_, value)| match value {
+            ComputedValue::Fragments(fragments) => &fragments[..],
+            ComputedValue::Dist(_) => &[],
+        });
+        let fragments = fragments.map(|fragment| size_of::<Fragment>() + fragment.text.len());
+        let terms = self
+            .explained
+            .iter()
+            .flat_map(|one| &one.terms)
+            .map(|term| size_of_val(term) + term.len());
+        let lists = size_of_val(&self.attributes[..])
+            + size_of_val(&self.computed[..])
+            + size_of_val(&self.explained[..]);
+        size_of::<Self>()
+            + id
+            + lists
+            + values_bytes(self.attributes.iter().map(|(_, value)| value))
+            + fragments.chain(terms).sum::<usize>()
+    }
+}
+
+fn values_bytes<'a>(values: impl IntoIterator<Item = &'a Value>) -> usize {
+    let heap = |value: &Value| match value {
+        Value::String(text) => text.len(),
+        Value::Bytes(bytes) => bytes.len(),
+        Value::Vector(numbers) => size_of_val(&numbers[..]),
+        Value::Sparse(entries) => entries
+            .iter()
+            .map(|entry| size_of_val(entry) + entry.0.len())
+            .sum(),
+        Value::Array(items) => values_bytes(&items[..]),
+        _ => 0,
+    };
+    values
+        .into_iter()
+        .map(|value| size_of::<Value>() + heap(value))
+        .sum()
 }
 
 impl From<Reply> for QueryResponse {
@@ -198,7 +334,7 @@ impl From<Reply> for QueryResponse {
             found: vec![SubqueryResult::Rows(reply.rows)],
             coverage: reply.coverage,
             degraded: reply.degraded,
-            next: None,
+            ..Self::default()
         }
     }
 }

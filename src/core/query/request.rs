@@ -1,12 +1,18 @@
 //! The typed query: parsed, not yet bound to a schema.
 
+mod fingerprint;
+mod score;
+
 use std::sync::Arc;
 
 use super::plan::Plan;
+use super::search::SearchQuery;
 use crate::text::HighlightOptions;
 use crate::types::document::RawValue;
 use crate::types::filter::Filter;
 use crate::types::{DistanceMetric, NamespaceId, WalSeq};
+
+pub use score::{Curve, ScoreExpr};
 
 /// The ranking of a query.
 #[derive(Debug, Clone, PartialEq)]
@@ -26,79 +32,6 @@ pub enum RankBy {
     Score(ScoreExpr),
     /// No rank given, only filters: by id ascending.
     Id,
-}
-
-/// A scoring expression. Scores are never negative.
-#[derive(Debug, Clone, PartialEq)]
-pub enum ScoreExpr {
-    /// 1 where the filter matches, else 0.
-    Filter(Filter),
-    /// The dot product with a sparse vector attribute; only positive products match.
-    Sparse {
-        /// The attribute.
-        attribute: String,
-        /// The query: `Object`.
-        vector: RawValue,
-    },
-    /// The BM25 score of text for a query.
-    Text {
-        /// The attribute.
-        attribute: String,
-        /// The query: text, or a list of texts.
-        query: RawValue,
-        /// Whether the last token is a prefix.
-        last_as_prefix: bool,
-    },
-    /// The value of a numeric attribute, or a datetime in milliseconds.
-    Attribute(String),
-    /// The distance of an attribute from a value of its type; in milliseconds for datetimes.
-    Dist {
-        /// The attribute.
-        attribute: String,
-        /// The value.
-        origin: RawValue,
-    },
-    /// The sum.
-    Sum(Vec<ScoreExpr>),
-    /// The maximum of the clauses and `floor`.
-    Max {
-        /// Clauses.
-        clauses: Vec<ScoreExpr>,
-        /// A constant operand.
-        floor: Option<f64>,
-    },
-    /// A clause times a weight, which is not negative.
-    Product {
-        /// The weight.
-        weight: f64,
-        /// The clause.
-        clause: Box<ScoreExpr>,
-    },
-    /// `x^e / (x^e + m^e)`: grows from 0 towards 1.
-    Saturate {
-        /// The input `x`; negative values count as 0.
-        clause: Box<ScoreExpr>,
-        /// `m` and `e`.
-        curve: Curve,
-    },
-    /// `m^e / (x^e + m^e)`: falls from 1 towards 0.
-    Decay {
-        /// The input `x`.
-        clause: Box<ScoreExpr>,
-        /// `m` and `e`.
-        curve: Curve,
-    },
-}
-
-/// The shape of `Saturate` and `Decay`.
-#[derive(Debug, Clone, Copy, PartialEq)]
-pub struct Curve {
-    /// The input at which the curve is 0.5; positive.
-    pub midpoint: f64,
-    /// Whether the midpoint was given as a duration, in milliseconds here.
-    pub is_duration: bool,
-    /// The steepness; positive.
-    pub exponent: f64,
 }
 
 /// A value computed for each result row.
@@ -125,7 +58,7 @@ pub enum Compute {
 }
 
 /// A limit on result rows per group.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct LimitPer {
     /// The grouping attributes; missing values compare equal.
     pub attributes: Vec<String>,
@@ -134,7 +67,7 @@ pub struct LimitPer {
 }
 
 /// A sort key.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct OrderKey {
     /// Attribute name, or `id`.
     pub attribute: String,
@@ -143,7 +76,7 @@ pub struct OrderKey {
 }
 
 /// The attributes returned with each row. The id is always returned.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub enum Include {
     /// None.
     #[default]
@@ -175,7 +108,7 @@ pub enum Consistency {
 }
 
 /// The pagination mode of a query.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub enum Paging {
     /// No pagination.
     #[default]
@@ -194,7 +127,7 @@ impl Paging {
 }
 
 /// A historical state, identified by its log position.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct AsOf {
     /// The last entry included.
     pub seq: WalSeq,
@@ -247,7 +180,7 @@ pub enum Fold {
 }
 
 /// A component of the group key.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct GroupBy {
     /// The label in the response.
     pub label: String,
@@ -300,6 +233,8 @@ pub enum Subquery {
     Totals(Aggregate),
     /// A recall measurement.
     Recall(Recall),
+    /// Rows or aggregates with a search box or facets.
+    Search(Box<SearchQuery>),
 }
 
 /// The fusion method.
@@ -354,68 +289,28 @@ pub struct QueryRequest {
     pub target_recall: Option<f64>,
 }
 
-impl ScoreExpr {
-    /// The direct subclauses.
-    fn children(&self) -> &[ScoreExpr] {
-        match self {
-            Self::Filter(_)
-            | Self::Sparse { .. }
-            | Self::Text { .. }
-            | Self::Attribute(_)
-            | Self::Dist { .. } => &[],
-            Self::Sum(clauses) | Self::Max { clauses, .. } => clauses,
-            Self::Product { clause, .. }
-            | Self::Saturate { clause, .. }
-            | Self::Decay { clause, .. } => std::slice::from_ref(clause),
-        }
-    }
-
-    /// The text queries on attribute `name` or on `$fragment`.
-    pub fn texts_of<'a>(&'a self, name: &str) -> Vec<(&'a RawValue, bool)> {
-        match self {
-            Self::Text {
-                attribute,
-                query,
-                last_as_prefix,
-            } => match attribute == name || attribute == "$fragment" {
-                true => vec![(query, *last_as_prefix)],
-                false => Vec::new(),
-            },
-            other => {
-                let children = other.children().iter();
-                children.flat_map(|child| child.texts_of(name)).collect()
-            }
-        }
-    }
-
-    /// Counts the clauses, including this one.
-    fn clauses(&self) -> usize {
-        let below = self.children().iter().map(Self::clauses);
-        1 + below.sum::<usize>()
-    }
-
-    /// Counts the patterns in its filters.
-    fn patterns(&self) -> usize {
-        match self {
-            Self::Filter(filter) => filter.patterns(),
-            other => other.children().iter().map(Self::patterns).sum(),
-        }
-    }
-}
-
 impl Subquery {
+    /// The subquery without its search box and facets.
+    pub fn base(&self) -> &Self {
+        match self {
+            Self::Search(search) => search.base.base(),
+            plain => plain,
+        }
+    }
+
     /// The pagination mode.
     pub fn paging(&self) -> &Paging {
         match self {
             Self::Rows(query) => &query.paging,
             Self::Totals(asked) => &asked.paging,
             Self::Recall(_) => &Paging::Off,
+            Self::Search(search) => search.base.paging(),
         }
     }
 
     /// The scores it ranks by or computes.
     fn scores(&self) -> Vec<&ScoreExpr> {
-        let Self::Rows(query) = self else {
+        let Self::Rows(query) = self.base() else {
             return Vec::new();
         };
         let mut scores = Vec::new();
@@ -440,15 +335,62 @@ impl Subquery {
         self.scores().into_iter().map(ScoreExpr::clauses).sum()
     }
 
+    /// The filter, apart from a search box.
+    pub fn filter(&self) -> Option<&Filter> {
+        match self {
+            Self::Rows(query) => query.filter.as_ref(),
+            Self::Totals(asked) => asked.filter.as_ref(),
+            Self::Recall(asked) => asked.filter.as_ref(),
+            Self::Search(search) => search.base.filter(),
+        }
+    }
+
     /// Counts the patterns in its filter and scores.
     pub fn patterns(&self) -> usize {
-        let filter = match self {
-            Self::Rows(query) => &query.filter,
-            Self::Totals(asked) => &asked.filter,
-            Self::Recall(asked) => &asked.filter,
-        };
         let scores = self.scores().into_iter().map(ScoreExpr::patterns);
-        filter.as_ref().map_or(0, Filter::patterns) + scores.sum::<usize>()
+        self.filter().map_or(0, Filter::patterns) + scores.sum::<usize>()
+    }
+}
+
+impl Query {
+    /// Creates a strongly consistent query for ids, without a filter.
+    pub fn new(rank_by: RankBy, limit: usize) -> Self {
+        Self {
+            rank_by,
+            limit,
+            per: None,
+            offset: 0,
+            paging: Paging::Off,
+            filter: None,
+            include: Include::Nothing,
+            compute: Vec::new(),
+            distance_metric: None,
+            consistency: Consistency::Strong,
+            allow_degraded: false,
+        }
+    }
+
+    /// Creates the query for one whole document.
+    pub fn document(id: RawValue) -> Self {
+        Self {
+            filter: Some(Filter::Id(id)),
+            include: Include::Everything,
+            ..Self::new(RankBy::Id, 1)
+        }
+    }
+}
+
+impl Aggregate {
+    /// Creates the query that counts the rows matching `filter`.
+    pub fn count(filter: Option<Filter>) -> Self {
+        Self {
+            folds: vec![("count".to_owned(), Fold::Count)],
+            groups: Vec::new(),
+            offset: 0,
+            limit: 1,
+            paging: Paging::Off,
+            filter,
+        }
     }
 }
 

@@ -142,6 +142,11 @@ impl BoundTotals {
         })
     }
 
+    /// Raises the number of groups that are kept beyond what a request may ask for.
+    pub(super) fn with_limit(self, limit: usize) -> Self {
+        Self { limit, ..self }
+    }
+
     /// The attributes that rows are grouped by.
     pub fn group_attributes(&self) -> impl Iterator<Item = AttrId> + '_ {
         self.groups.iter().map(|group| group.attr)

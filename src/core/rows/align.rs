@@ -7,8 +7,7 @@ use arrow_array::{
     Array, ArrayRef, ListArray, RecordBatch, UInt32Array, new_empty_array, new_null_array,
 };
 use arrow_buffer::OffsetBuffer;
-use arrow_schema::ArrowError;
-use arrow_schema::DataType;
+use arrow_schema::{ArrowError, DataType, SchemaRef};
 use arrow_select::{concat, take};
 
 use super::layout;
@@ -22,7 +21,14 @@ use crate::types::{AttributeSchema, AttributeType, NamespaceSchema};
 /// A batch that already matches is returned without copying. Errors: `Corrupted` if a column has a type that the schema
 /// cannot have evolved from.
 pub fn align(batch: &RecordBatch, schema: &NamespaceSchema) -> Result<RecordBatch> {
-    let target = layout::arrow_schema(schema);
+    align_to(batch, schema, layout::arrow_schema(schema))
+}
+
+fn align_to(
+    batch: &RecordBatch,
+    schema: &NamespaceSchema,
+    target: SchemaRef,
+) -> Result<RecordBatch> {
     if *batch.schema_ref() == target {
         return Ok(batch.clone());
     }
@@ -54,7 +60,7 @@ pub fn concat(batches: &[RecordBatch], schema: &NamespaceSchema) -> Result<Recor
     let target = layout::arrow_schema(schema);
     let aligned = batches
         .iter()
-        .map(|batch| align(batch, schema))
+        .map(|batch| align_to(batch, schema, Arc::clone(&target)))
         .collect::<Result<Vec<_>>>()?;
     if let [only] = aligned.as_slice() {
         return Ok(only.clone());

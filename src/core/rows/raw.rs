@@ -374,6 +374,26 @@ pub fn doc_id(kind: Option<IdKind>, raw: &RawValue) -> Result<DocId> {
     }
 }
 
+/// Like [`doc_id`], but `7` and `"7"` are the same id: a URL cannot tell them apart.
+pub fn lenient_id(kind: Option<IdKind>, raw: &RawValue) -> Result<DocId> {
+    match (kind, raw) {
+        (Some(IdKind::Uint), RawValue::String(text)) => doc_id(kind, &RawValue::id_of_text(text)),
+        (Some(IdKind::String), RawValue::Int(_) | RawValue::Uint(_)) => {
+            Ok(DocId::String(raw.to_string().into()))
+        }
+        _ => doc_id(kind, raw),
+    }
+}
+
+/// Converts an id back to its request representation.
+pub fn of_id(id: &DocId) -> RawValue {
+    match id {
+        DocId::Uint(id) => RawValue::Uint(*id),
+        DocId::Uuid(id) => RawValue::String(id.to_string().into()),
+        DocId::String(id) => RawValue::String(Arc::from(&**id)),
+    }
+}
+
 /// Parses ISO 8601 text: the date is mandatory, time (`T` or a space before it) and zone are optional;
 /// without a zone it is UTC. Truncates to milliseconds.
 pub fn datetime(text: &str) -> Option<Timestamp> {

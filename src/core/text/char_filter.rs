@@ -384,7 +384,7 @@ fn is_invisible(character: char) -> bool {
 }
 
 /// Whether a letter belongs to a script without word spacing, or to Hangul, whose words take suffixes.
-pub(super) fn is_unspaced(letter: char) -> bool {
+pub fn is_unspaced(letter: char) -> bool {
     match letter {
         '\0'..='\u{e00}' => false,
         // Thai, Lao, Burmese, Khmer, without their digits.

@@ -14,8 +14,10 @@ mod query;
 #[cfg(test)]
 mod tests;
 
+pub use crate::types::tokens::QueryTokens;
 pub use analyzer::{Analyzer, Token};
+pub use char_filter::is_unspaced;
 pub use highlight::{
     Fragment, FragmentBy, FragmentOffsets, HighlightOptions, HighlightTerms, OffsetUnit, highlight,
 };
-pub use query::{QueryTokens, TextQueryError, parse};
+pub use query::{TextQueryError, analyze_query, parse};

@@ -3,37 +3,8 @@
 use super::analyzer::Analyzer;
 use super::char_filter::is_unspaced;
 use crate::types::document::RawValue;
+use crate::types::tokens::QueryTokens;
 use crate::types::{Analysis, Tokenizer, limits};
-
-/// The tokens of a query.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct QueryTokens {
-    /// The tokens in order, with positions relative to the first.
-    pub tokens: Vec<(usize, Box<str>)>,
-    /// The last token, if it is matched as a prefix; not included in `tokens`.
-    pub prefix: Option<(usize, Box<str>)>,
-}
-
-impl QueryTokens {
-    /// Whether the query has neither tokens nor a prefix.
-    pub fn is_empty(&self) -> bool {
-        self.tokens.is_empty() && self.prefix.is_none()
-    }
-
-    /// The distinct tokens in ascending order, with their frequencies.
-    pub fn counts(&self) -> Vec<(Box<str>, u32)> {
-        let mut all: Vec<&Box<str>> = self.tokens.iter().map(|(_, token)| token).collect();
-        all.sort_unstable();
-        let mut counts: Vec<(Box<str>, u32)> = Vec::with_capacity(all.len());
-        for token in all {
-            match counts.last_mut() {
-                Some((last, count)) if last == token => *count += 1,
-                _ => counts.push((token.clone(), 1)),
-            }
-        }
-        counts
-    }
-}
 
 /// The reason an operand is not a valid text query.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -59,7 +30,7 @@ pub fn parse(
     let texts = texts.ok_or(TextQueryError::Type(expected))?;
     let length = texts.iter().map(|text| text.chars().count()).sum();
     match length <= limits::TEXT_QUERY_CHARS_MAX {
-        true => Ok(asked(analysis, &texts, last_as_prefix)),
+        true => Ok(analyze_query(analysis, &texts, last_as_prefix)),
         false => Err(TextQueryError::Length(length)),
     }
 }
@@ -81,7 +52,7 @@ fn text_of(value: &RawValue) -> Option<&str> {
 /// Tokenizes query strings with the analysis used for indexing.
 ///
 /// With `last_as_prefix`, the last word skips stemming and stop word removal; only case and diacritics are folded.
-pub(super) fn asked(analysis: &Analysis, texts: &[&str], last_as_prefix: bool) -> QueryTokens {
+pub fn analyze_query(analysis: &Analysis, texts: &[&str], last_as_prefix: bool) -> QueryTokens {
     let all = |analysis: &Analysis| {
         let mut analyzer = Analyzer::of_query(analysis);
         let mut tokens: Vec<(usize, Box<str>)> = Vec::new();

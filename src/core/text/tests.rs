@@ -1,6 +1,6 @@
 use icu_normalizer::DecomposingNormalizerBorrowed;
 
-use super::query::asked;
+use super::query::analyze_query;
 use super::{Analyzer, QueryTokens};
 use crate::types::{Analysis, Language, Tokenizer};
 
@@ -139,20 +139,20 @@ fn query_keeps_positions_and_takes_its_last_word_as_typed() {
         remove_stopwords: true,
         ..Analysis::default()
     };
-    let plain = asked(&analysis, &["the visited cafes visited"], false);
+    let plain = analyze_query(&analysis, &["the visited cafes visited"], false);
     let expected = [(0, "visit"), (1, "cafe"), (2, "visit")];
     let expected = expected.map(|(at, token)| (at, token.into()));
     assert_eq!(plain.tokens, expected);
     assert_eq!(plain.counts(), [("cafe".into(), 1), ("visit".into(), 2)]);
-    let prefixed = asked(&analysis, &["visited a cafes"], true);
+    let prefixed = analyze_query(&analysis, &["visited a cafes"], true);
     let expected = QueryTokens {
         tokens: vec![(0, "visit".into())],
         prefix: Some((2, "cafes".into())),
     };
     assert_eq!(prefixed, expected);
-    assert!(asked(&analysis, &["the"], false).is_empty());
-    assert!(asked(&analysis, &[], true).is_empty());
-    let elements = asked(&by(Tokenizer::PreTokenizedArray), &["a b", "c"], false);
+    assert!(analyze_query(&analysis, &["the"], false).is_empty());
+    assert!(analyze_query(&analysis, &[], true).is_empty());
+    let elements = analyze_query(&by(Tokenizer::PreTokenizedArray), &["a b", "c"], false);
     assert_eq!(elements.tokens, [(0, "a b".into()), (1, "c".into())]);
 }
 
@@ -165,7 +165,10 @@ fn multilingual(language: Language) -> Analysis {
 
 /// Whether a query has tokens, and a stored text has all of them.
 fn finds(analysis: &Analysis, query: &str, text: &str) -> bool {
-    let (asked, stored) = (asked(analysis, &[query], false), tokens(analysis, text));
+    let (asked, stored) = (
+        analyze_query(analysis, &[query], false),
+        tokens(analysis, text),
+    );
     let mut asked = asked.tokens.iter();
     let is_stored = |token: &str| stored.iter().any(|other| other == token);
     asked.len() > 0 && asked.all(|(_, token)| is_stored(token))
@@ -420,7 +423,7 @@ fn scripts_without_spaces_become_letters_and_pairs_that_keep_their_place() {
     );
 
     let asked = |texts: &[&str], last_as_prefix| {
-        let asked = asked(&analysis, texts, last_as_prefix);
+        let asked = analyze_query(&analysis, texts, last_as_prefix);
         let tokens: Vec<_> = asked
             .tokens
             .into_iter()

@@ -10,6 +10,9 @@ use serde::{Deserialize, Serialize};
 pub struct Timestamp(pub i64);
 
 impl Timestamp {
+    /// A time after every other.
+    pub const MAX: Self = Self(i64::MAX);
+
     /// RFC 3339 with milliseconds and `Z`, as metadata shows it.
     pub fn to_rfc3339(self) -> String {
         chrono::DateTime::from_timestamp_millis(self.0).map_or_else(

@@ -1,10 +1,14 @@
 //! Write requests: parsed, but not yet bound to a schema.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use super::condition::Condition;
 use super::filter::Filter;
+use super::operation::{DocumentOperation, OperationFailure};
+use super::system::Purge;
 use super::{AttributeType, DistanceMetric, FullTextChange, IdKind, NamespaceSchema};
 
 /// An untyped request value: JSON's types, with number lists kept flat because most of them are vectors.
@@ -31,7 +35,7 @@ pub enum RawValue {
     },
     /// Any other list.
     Array(Vec<RawValue>),
-    /// An object, in input order; only sparse vectors use it. An oversized one is truncated to their entry limit plus one.
+    /// An object, in input order. An oversized one is truncated to the entry limit of sparse vectors plus one.
     Object(Vec<(Arc<str>, RawValue)>),
 }
 
@@ -39,10 +43,41 @@ pub enum RawValue {
 const FLOAT_EXACT_BELOW: f64 = 9_007_199_254_740_992.0;
 
 impl RawValue {
+    /// Reads an id from text: a number if it is spelled as one, without sign or leading zeros.
+    pub fn id_of_text(text: &str) -> Self {
+        let number = text
+            .parse::<u64>()
+            .ok()
+            .filter(|number| number.to_string() == text);
+        number.map_or_else(|| Self::String(text.into()), Self::Uint)
+    }
+
     /// Converts a whole float to an integer: `12.0` is 12. `None` for a fraction, and from 2^53 on, where precision is lost.
     pub fn integer_of(float: f64) -> Option<i64> {
         let whole = float.fract() == 0.0 && float.abs() < FLOAT_EXACT_BELOW;
         whole.then_some(float as i64)
+    }
+
+    /// Converts to JSON.
+    pub fn to_json(&self) -> serde_json::Value {
+        match self {
+            Self::Null => serde_json::Value::Null,
+            Self::Bool(value) => (*value).into(),
+            Self::Int(value) => (*value).into(),
+            Self::Uint(value) => (*value).into(),
+            Self::Float(value) => (*value).into(),
+            Self::String(text) => (**text).into(),
+            Self::Numbers {
+                values,
+                integers: true,
+            } => values.iter().map(|value| *value as i64).collect(),
+            Self::Numbers { values, .. } => values.iter().copied().collect(),
+            Self::Array(items) => items.iter().map(Self::to_json).collect(),
+            Self::Object(entries) => entries
+                .iter()
+                .map(|(name, value)| (&**name, value.to_json()))
+                .collect(),
+        }
     }
 
     /// The type name, for messages.
@@ -58,6 +93,36 @@ impl RawValue {
         }
     }
 }
+
+/// Hashes floats by their bits, so `0.0` and `-0.0` differ: good enough for cache keys, as `Eq` is not implemented.
+impl Hash for RawValue {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        match self {
+            Self::Null => {}
+            Self::Bool(value) => value.hash(state),
+            Self::Int(value) => value.hash(state),
+            Self::Uint(value) => value.hash(state),
+            Self::Float(value) => value.to_bits().hash(state),
+            Self::String(text) => text.hash(state),
+            Self::Numbers { values, .. } => state.write(bytemuck::cast_slice(values)),
+            Self::Array(items) => items.hash(state),
+            Self::Object(entries) => entries.hash(state),
+        }
+    }
+}
+
+/// Text as it is, anything else as JSON.
+impl fmt::Display for RawValue {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::String(text) => f.write_str(text),
+            other => other.to_json().fmt(f),
+        }
+    }
+}
+
+/// Attribute names and their values.
+pub type RawAttributes = Vec<(Arc<str>, RawValue)>;
 
 /// A document in an upsert or patch: its id and its attributes in input order, including nulls.
 #[derive(Debug, Clone, PartialEq)]
@@ -135,6 +200,15 @@ pub struct WriteBatch {
     pub delete_by_filter: Option<DeleteByFilter>,
     /// `patch_by_filter`: applied after `delete_by_filter`, before everything else.
     pub patch_by_filter: Option<PatchByFilter>,
+    /// Operations in order, instead of all the changes above.
+    pub operations: Option<Vec<DocumentOperation>>,
+    /// Hidden documents to delete, instead of all the changes above.
+    pub purge: Option<Purge>,
+    /// The lifetime of upserted and patched documents that set no expiry of their own.
+    pub ttl_seconds: Option<u64>,
+    /// Whether the engine derived this write. Its documents are then in stored form, and its patches may change vectors and
+    /// hidden documents.
+    pub is_derived: bool,
     /// Schema declarations.
     pub schema: Option<SchemaSpec>,
     /// Whether number lists that `schema` declares as vectors are cast, in all documents that `patch_by_filter` matches.
@@ -176,7 +250,10 @@ impl WriteBatch {
 
     /// Whether it deletes documents, by id or by filter.
     pub fn is_deleting(&self) -> bool {
-        self.has_deletes || !self.deletes.is_empty() || self.delete_by_filter.is_some()
+        self.has_deletes
+            || !self.deletes.is_empty()
+            || self.delete_by_filter.is_some()
+            || self.purge.is_some()
     }
 
     /// Whether it upserts documents.
@@ -186,7 +263,7 @@ impl WriteBatch {
 
     /// Whether it selects documents by filter.
     pub fn is_by_filter(&self) -> bool {
-        self.delete_by_filter.is_some() || self.patch_by_filter.is_some()
+        self.delete_by_filter.is_some() || self.patch_by_filter.is_some() || self.purge.is_some()
     }
 
     /// Whether the set of affected rows depends on stored documents.
@@ -241,4 +318,6 @@ pub struct WriteOutcome {
     pub deleted_ids: Vec<super::DocId>,
     /// Logical bytes written.
     pub bytes_written: u64,
+    /// The operations that had no effect, by index. Empty on an idempotent replay.
+    pub failures: Vec<(usize, OperationFailure)>,
 }

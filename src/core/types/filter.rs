@@ -1,6 +1,9 @@
 //! The filter syntax tree, before binding to a schema.
 
+use std::ops::Bound;
+
 use super::document::RawValue;
+use super::tokens::QueryTokens;
 
 /// A comparison that takes one value, `null` included.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -155,23 +158,36 @@ impl TokenOp {
 }
 
 impl Filter {
+    /// The conjunction of the filters that are set; `None` if none is.
+    pub fn both(first: Option<Self>, second: Option<Self>) -> Option<Self> {
+        first
+            .into_iter()
+            .chain(second)
+            .reduce(|first, second| Self::And(vec![first, second]))
+    }
+
     /// Counts the glob, regex and fuzzy patterns.
     pub fn patterns(&self) -> usize {
         match self {
             Self::And(children) | Self::Or(children) => children.iter().map(Self::patterns).sum(),
             Self::Not(child) => child.patterns(),
-            Self::Pattern { .. } | Self::Fuzzy { .. } => 1,
+            Self::Pattern { .. } | Self::Fuzzy { .. } | Self::TermRange { .. } => 1,
             Self::Compare { .. }
             | Self::Present { .. }
+            | Self::Id(_)
             | Self::In { .. }
             | Self::List { .. }
+            | Self::Terms { .. }
             | Self::Tokens { .. } => 0,
         }
     }
 }
 
+/// The lower and upper bound of a term range.
+pub type TermRange = (Bound<String>, Bound<String>);
+
 /// A filter tree.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Hash)]
 pub enum Filter {
     /// Conjunction; an empty list is true.
     And(Vec<Filter>),
@@ -193,6 +209,8 @@ pub enum Filter {
         /// Attribute name, or `id`.
         attribute: String,
     },
+    /// The document with this id. An id of another kind matches nothing.
+    Id(RawValue),
     /// `[attribute, "In", list]`, or `NotIn` where `negated`.
     In {
         /// Attribute name, or `id`.
@@ -221,6 +239,24 @@ pub enum Filter {
         value: RawValue,
         /// Whether the last token is matched as a prefix.
         last_as_prefix: bool,
+    },
+    /// Like `Tokens`, for text that is analyzed already.
+    Terms {
+        /// Attribute name.
+        attribute: String,
+        /// The operator.
+        op: TokenOp,
+        /// The operand.
+        terms: QueryTokens,
+        /// The positions by which the terms of a phrase may be displaced, in total.
+        slop: u32,
+    },
+    /// A full-text attribute has a term in this lexicographic range.
+    TermRange {
+        /// Attribute name.
+        attribute: String,
+        /// The range.
+        range: TermRange,
     },
     /// `[attribute, "Fuzzy", text, options]`: a fuzzy substring match.
     Fuzzy {

@@ -44,6 +44,10 @@ pub const GLOB_DEPTH_MAX: usize = 32;
 pub const ORDER_KEYS_MAX: usize = 8;
 /// Maximum number of aggregates in a query (the public API's limit).
 pub const AGGREGATES_MAX: usize = 8;
+/// Maximum number of facets of a query: each is an aggregation.
+pub const FACETS_MAX: usize = 32;
+/// Maximum number of distinct values that a facet counts: bounds memory.
+pub const FACET_VALUES_MAX: usize = 100_000;
 /// Maximum number of group-by attributes: every group stores a key for each.
 pub const GROUP_KEYS_MAX: usize = 8;
 /// Maximum total size of the group keys held by one part of a scan: bounds memory for long keys.
@@ -63,6 +67,8 @@ pub const SUBQUERIES_MAX: usize = 16;
 /// Largest request body, in bytes, as sent and decoded: one request is one slot until larger requests are
 /// split into parts.
 pub const REQUEST_BODY_BYTES_MAX: usize = 256 << 20;
+/// Maximum number of operations in one write: each is validated alone, under the lock of the log.
+pub const OPERATIONS_MAX: usize = 50_000;
 /// Maximum number of rows one `delete_by_filter` deletes (the public API's limit).
 pub const DELETE_BY_FILTER_ROWS_MAX: usize = 5_000_000;
 /// Maximum number of rows one `patch_by_filter` patches (the public API's limit).
@@ -167,6 +173,10 @@ pub const FINDER_IN_FLIGHT_MAX: usize = 4;
 pub const SWEPT_PER_ROUND_MAX: usize = 16;
 /// Interval between finder rounds.
 pub const FIND_INTERVAL_MS: u64 = 10_000;
+/// Interval between purges of hidden documents.
+pub const MAINTENANCE_SECONDS: u64 = 60 * 60;
+/// Delay between an expiry and its automatic purge: the clock error that loses no document.
+pub const EXPIRY_GRACE_SECONDS: u64 = 60 * 60;
 /// Interval between sweeps over all names.
 pub const SWEEP_MS: u64 = 24 * 60 * 60 * 1_000;
 /// Idle time after which a namespace with nothing to flush is closed.
@@ -185,6 +195,8 @@ pub const CACHE_GETS_MAX: usize = 256;
 pub const CACHE_READ_BYTES_MAX: u64 = 256 << 20;
 /// Cap on the default cache size: serves queries over a million vectors in well under 600 MiB.
 pub const CACHE_BYTES_DEFAULT_MAX: u64 = 512 << 20;
+/// Default size of the result cache: some ten thousand pages of ids.
+pub const RESULT_CACHE_BYTES: u64 = 32 << 20;
 /// Default memory budget for the columns and documents read by concurrent queries.
 pub const QUERY_BYTES_DEFAULT: u64 = 1 << 30;
 /// Minimum query memory budget: a few column windows.

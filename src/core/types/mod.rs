@@ -10,10 +10,14 @@ pub mod full_text;
 pub mod id;
 pub mod limits;
 pub mod map;
+pub mod nesting;
+pub mod operation;
 pub mod order_bits;
 pub mod schema;
 pub mod segment;
 pub mod settings;
+pub mod system;
+pub mod tokens;
 pub mod value;
 
 pub use crate::sequence::{self, Nonce, SegmentId, SlotHash, SlotName, WalSeq};

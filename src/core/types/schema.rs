@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{AttributeType, FullText, IdKind, ScalarType, limits};
+use super::nesting::Containers;
+use super::{AttributeType, FullText, IdKind, ScalarType, limits, system};
 use crate::error::{Error, Result};
 
 /// The permanent number of an attribute, never reused: dropping and re-adding a name makes a new one.
@@ -91,9 +92,37 @@ pub struct NamespaceSchema {
     pub attributes: BTreeMap<String, AttributeSchema>,
     /// The number the next new attribute gets.
     pub next_attr_id: u32,
+    /// The paths that hold objects.
+    #[serde(default, skip_serializing_if = "Containers::is_empty")]
+    pub nesting: Containers,
 }
 
 impl NamespaceSchema {
+    /// The format level that introduced system attributes and nesting.
+    pub const LEVEL: u16 = 4;
+
+    /// The format level that a reader must support: an older one would return hidden documents.
+    pub fn level(&self) -> u16 {
+        match self.nesting.is_empty() && self.system_attributes().next().is_none() {
+            true => 1,
+            false => Self::LEVEL,
+        }
+    }
+
+    /// The system attributes in use.
+    pub fn system_attributes(&self) -> impl Iterator<Item = AttrId> {
+        [system::EXPIRES_AT, system::DELETED_AT]
+            .into_iter()
+            .filter_map(|name| Some(self.get(name)?.id))
+    }
+
+    /// Adds a system attribute if it is missing. A full schema still has room for it.
+    pub fn ensure_system_attribute(&mut self, name: &'static str) {
+        if self.get(name).is_none() {
+            self.insert(name, AttributeType::Scalar(ScalarType::Datetime), true);
+        }
+    }
+
     /// Looks an attribute up by name.
     pub fn get(&self, name: &str) -> Option<&AttributeSchema> {
         self.attributes.get(name)
@@ -163,6 +192,10 @@ impl NamespaceSchema {
                 limits::VECTOR_ATTRIBUTES_MAX
             )));
         }
+        Ok(self.insert(name, kind, filterable))
+    }
+
+    fn insert(&mut self, name: &str, kind: AttributeType, filterable: bool) -> AttrId {
         let id = AttrId(self.next_attr_id);
         self.next_attr_id += 1;
         let filterable = filterable && kind.may_filter();
@@ -178,7 +211,7 @@ impl NamespaceSchema {
                 full_text: None,
             },
         );
-        Ok(id)
+        id
     }
 }
 

@@ -19,15 +19,15 @@ pub struct ObjectRef {
     pub hash: u128,
 }
 
-/// The location of an index file's footer: fetched with one ranged read and verified by the hash.
+/// The location of an index file's footer or schedule: fetched with one ranged read and verified by the hash.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct FooterRef {
     /// Byte offset in the file.
     pub offset: u64,
-    /// The footer's length; it extends to the end of the file.
+    /// The length. A footer extends to the end of the file.
     pub bytes: u64,
-    /// XXH3-128 of the footer.
+    /// XXH3-128 of these bytes.
     #[serde(with = "hex16")]
     pub hash: u128,
     /// Bytes before the footer, from a block boundary, that the first query also needs; prefetched in the same request.
@@ -52,6 +52,14 @@ pub struct Stats {
 }
 
 impl Stats {
+    /// The smallest value of a system attribute; `None` if no row has one.
+    pub fn earliest(&self, attr: AttrId) -> Option<Timestamp> {
+        match self.attribute(attr)?.min {
+            Some(Bound::Datetime(ms)) => Some(Timestamp(ms)),
+            _ => None,
+        }
+    }
+
     /// Looks up an attribute's statistics.
     pub fn attribute(&self, attr: AttrId) -> Option<&AttributeStats> {
         let at = self
@@ -75,6 +83,19 @@ pub struct AttributeStats {
     pub max: Option<Bound>,
     /// All distinct values, ascending and untruncated, if they are few and short; `None` if unknown.
     pub values: Option<Vec<Bound>>,
+    /// The location of the schedule in the index file, for a system attribute with values.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub schedule: Option<FooterRef>,
+}
+
+impl AttributeStats {
+    /// The smallest and the largest value of a number or datetime.
+    pub fn numbers(&self) -> Option<(f64, f64)> {
+        Some((
+            self.min.as_ref()?.to_value().as_number()?,
+            self.max.as_ref()?.to_value().as_number()?,
+        ))
+    }
 }
 
 /// A range bound. Text may be truncated, so a bound need not occur as a value.

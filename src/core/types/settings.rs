@@ -22,6 +22,8 @@ pub struct MergeSettings {
     pub dead_rows: Option<u64>,
     /// Minimum percentage of deleted rows before a segment is rewritten; 1 to 100.
     pub dead_percent: Option<u32>,
+    /// Whether maintenance purges soft-deleted documents once they reach either threshold.
+    pub purge_soft_deleted: Option<bool>,
 }
 
 /// A request to keep a namespace warm on some servers. Stored and reported, but not yet acted on.
@@ -53,6 +55,8 @@ pub struct MergeSettingsChange {
     pub dead_rows: Option<Option<u64>>,
     /// The new `dead_percent`.
     pub dead_percent: Option<Option<u32>>,
+    /// The new `purge_soft_deleted`.
+    pub purge_soft_deleted: Option<Option<bool>>,
 }
 
 impl SettingsChange {

@@ -208,6 +208,16 @@ pub enum Value {
 }
 
 impl Value {
+    /// A number, or a datetime in milliseconds, as the nearest float.
+    pub fn as_number(&self) -> Option<f64> {
+        match self {
+            Self::Int(number) | Self::Datetime(Timestamp(number)) => Some(*number as f64),
+            Self::Uint(number) => Some(*number as f64),
+            Self::Float(number) => Some(*number),
+            _ => None,
+        }
+    }
+
     /// Orders two values: null first, then by value within one type. Values of different types are
     /// ordered by type, which binding makes unreachable for stored data.
     pub fn total_cmp(&self, other: &Self) -> Ordering {

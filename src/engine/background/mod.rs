@@ -58,6 +58,14 @@ impl Background {
     /// Starts the loop. Needs a tokio runtime.
     pub fn start(engine: Engine, world: World, options: BackgroundOptions) -> Self {
         let (stop, tasks) = (Shutdown::new(), Tasks::default());
+        let (maintained, stopped) = (engine.clone(), stop.clone());
+        tasks.spawn(async move {
+            tokio::select! {
+                        biased;
+                        () = stopped.triggered() => {}
+                        () = maintained.run_maintenance() => {}
+            }
+        });
         let finder = Finder::new(engine, world, options);
         tasks.spawn(finder.run(stop.clone()));
         Self { stop, tasks }

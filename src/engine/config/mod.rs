@@ -21,8 +21,8 @@ pub use environment::Environment;
 pub use load::{from_options, load, resolve};
 pub use sections::{
     AUTO, AuthSettings, BackgroundSettings, BulkSettings, CacheSettings, CompactionSettings,
-    ComputeSettings, FlushSettings, GcSettings, LogSettings, MetricsSettings, QuerySettings,
-    RetentionSettings, ServerSettings, StorageSettings, TailSettings, WalSettings,
+    ComputeSettings, FlushSettings, GcSettings, LogSettings, MaintenanceSettings, MetricsSettings,
+    QuerySettings, RetentionSettings, ServerSettings, StorageSettings, TailSettings, WalSettings,
 };
 pub use values::{ConsoleMode, Freshness, KeyDigest, LogFormat, Secret};
 
@@ -57,6 +57,8 @@ pub struct Settings {
     pub gc: GcSettings,
     /// Background maintenance.
     pub background: BackgroundSettings,
+    /// Purges of hidden documents.
+    pub maintenance: MaintenanceSettings,
     /// The segment cache.
     pub cache: CacheSettings,
     /// Query admission.

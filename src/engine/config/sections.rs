@@ -164,7 +164,7 @@ impl Default for WalSettings {
     fn default() -> Self {
         Self {
             freshness: Freshness::default(),
-            format_level: 3,
+            format_level: 4,
         }
     }
 }
@@ -354,6 +354,24 @@ impl Default for BackgroundSettings {
     }
 }
 
+/// `[maintenance]`: purges of expired and soft-deleted documents.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct MaintenanceSettings {
+    /// Interval between purges, seconds; 0 disables. Default 1 h: queries hide these documents anyway.
+    pub interval_secs: u64,
+    /// Delay between an expiry and its purge, seconds. Default 1 h: a smaller clock error deletes nothing early.
+    pub expiry_grace_secs: u64,
+}
+
+impl Default for MaintenanceSettings {
+    fn default() -> Self {
+        Self {
+            interval_secs: limits::MAINTENANCE_SECONDS,
+            expiry_grace_secs: limits::EXPIRY_GRACE_SECONDS,
+        }
+    }
+}
+
 /// `[cache]`: the memory and disk tiers of the segment cache.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct CacheSettings {
@@ -364,6 +382,8 @@ pub struct CacheSettings {
     pub disk_path: Option<String>,
     /// Disk cache size, bytes. Default 10 GiB: a hundred times what memory holds of small namespaces.
     pub disk_bytes: u64,
+    /// Size of the result cache, in addition to `memory_bytes`; 0 disables it. Default 32 MiB.
+    pub result_bytes: u64,
 }
 
 impl Default for CacheSettings {
@@ -372,6 +392,7 @@ impl Default for CacheSettings {
             memory_bytes: 0,
             disk_path: None,
             disk_bytes: 10 << 30,
+            result_bytes: limits::RESULT_CACHE_BYTES,
         }
     }
 }

@@ -325,7 +325,7 @@ fn rules_between_keys_are_checked() {
             "not encrypted",
         ),
         ("[storage]\nendpoint = \"127.0.0.1:9000\"", "is not a URL"),
-        ("[wal]\nformat_level = 4", "expected 2 or 3, found 4"),
+        ("[wal]\nformat_level = 5", "found 5"),
         ("[tail]\nslow_bytes = 268435457", "above `tail.max_bytes`"),
         ("[tail]\nnode_bytes = 1", "too small for one full tail"),
         ("[cache]\nmemory_bytes = 1", "0 or at least 16777216"),

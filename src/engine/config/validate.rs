@@ -17,9 +17,9 @@ pub fn violations(settings: &Settings) -> Vec<String> {
     check_digests(&settings.auth, &mut found);
     check_bodies(&settings.server, &mut found);
     check_storage(&settings.storage, &mut found);
-    if !matches!(settings.wal.format_level, 2 | 3) {
+    if !matches!(settings.wal.format_level, 2..=4) {
         found.push(format!(
-            "`wal.format_level` is unknown: expected 2 or 3, found {}",
+            "`wal.format_level` is unknown: expected 2, 3 or 4, found {}",
             settings.wal.format_level
         ));
     }

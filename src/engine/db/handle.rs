@@ -3,14 +3,17 @@
 use std::convert::Infallible;
 use std::sync::Arc;
 
-use super::{Document, Filter, Hit, Node, Options, Parts, Query, Write, load, query};
+use super::document::document_bytes;
+use super::{Document, Filter, Hit, Literal, Node, Options, Parts, Query, Write, load, query};
 use crate::engine::describe::Description;
 use crate::engine::{BulkLoad, CompactionReport, Engine};
 use crate::error::{Error, Result};
 use crate::query::reply::{Reply, SubqueryResult, Total};
+use crate::query::request;
 use crate::types::NamespaceName;
-use crate::types::document::WriteOutcome;
+use crate::types::document::{WriteBatch, WriteOutcome};
 use crate::types::limits::NAMESPACE_NAME_BYTES_MAX;
+use crate::types::operation::{DocumentOperation, OperationKind};
 
 /// Namespaces per listing request.
 const NAMES_PER_PAGE: usize = 500;
@@ -128,6 +131,42 @@ impl Namespace {
         bulk.flush().await.and(written)
     }
 
+    /// Returns a document with all its attributes; `None` if it does not exist or is hidden.
+    pub async fn get(&self, id: impl Into<Literal>) -> Result<Option<Hit>> {
+        let (engine, name) = self.target()?;
+        let mut reply = engine
+            .query_one(&name, request::Query::document(id.into().0))
+            .await?;
+        Ok(reply.rows.pop().map(Hit))
+    }
+
+    /// Sets attributes of a document, including vectors. Errors: `NotFound` if it does not exist or is hidden.
+    pub async fn update(&self, patch: impl Into<Document>) -> Result<()> {
+        self.apply(OperationKind::Patch, patch.into()).await
+    }
+
+    /// Deletes a document, like [`Write::delete`]. Errors: `NotFound` if it does not exist.
+    pub async fn remove(&self, id: impl Into<Literal>) -> Result<()> {
+        self.apply(OperationKind::Delete, Document::new(id)).await
+    }
+
+    /// Hides a document until [`restore`](Self::restore) or [`compact`](Self::compact). Errors: `NotFound` if it does not exist.
+    pub async fn soft_delete(&self, id: impl Into<Literal>) -> Result<()> {
+        self.apply(OperationKind::SoftDelete, Document::new(id))
+            .await
+    }
+
+    /// Undoes a soft delete. Errors: `NotFound` once the document is purged.
+    pub async fn restore(&self, id: impl Into<Literal>) -> Result<()> {
+        self.apply(OperationKind::Restore, Document::new(id)).await
+    }
+
+    /// Permanently deletes the expired documents, ahead of background maintenance, and returns their number.
+    pub async fn expire(&self) -> Result<u64> {
+        let (engine, name) = self.target()?;
+        engine.expire(&name).await
+    }
+
     /// Runs a query and returns the hits, best first.
     pub async fn query(&self, query: Query) -> Result<Vec<Hit>> {
         let (engine, name) = self.target()?;
@@ -160,7 +199,7 @@ impl Namespace {
         engine.flush(&name).await.map(drop)
     }
 
-    /// Flushes, merges the segments and removes deleted rows.
+    /// Purges soft-deleted documents, flushes, merges the segments and removes deleted rows.
     pub async fn compact(&self) -> Result<CompactionReport> {
         let (engine, name) = self.target()?;
         engine.compact(&name, false).await
@@ -170,6 +209,20 @@ impl Namespace {
     pub async fn delete(&self) -> Result<()> {
         let (engine, name) = self.target()?;
         engine.delete(&name).await
+    }
+
+    async fn apply(&self, kind: OperationKind, Document(document): Document) -> Result<()> {
+        let (engine, name) = self.target()?;
+        let id = document.id.clone();
+        let batch = WriteBatch {
+            bytes: document_bytes(&document),
+            operations: Some(vec![DocumentOperation { kind, document }]),
+            ..Write::new().into_batch()?
+        };
+        match engine.write(&name, batch, None).await?.failures.pop() {
+            Some((_, failure)) => Err(failure.into_error(kind, id)),
+            None => Ok(()),
+        }
     }
 
     fn target(&self) -> Result<(&Engine, NamespaceName)> {

@@ -26,5 +26,5 @@ pub use hit::Hit;
 pub use node::Node;
 pub use options::Options;
 pub use parts::Parts;
-pub use query::{Query, asc, bm25, desc, hybrid, nearest, order_by};
+pub use query::{Query, asc, bm25, desc, hybrid, nearest, order_by, search};
 pub use write::Write;

@@ -3,9 +3,10 @@
 use super::{Filter, Literal};
 use crate::error::{Error, Result};
 use crate::query::request::{
-    self, Aggregate, Consistency, Fold, Fuse, FuseBy, Include, OrderKey, Paging, QueryRequest,
+    self, Aggregate, Consistency, Fuse, FuseBy, Include, OrderKey, Paging, QueryRequest,
     RANK_CONSTANT, RankBy, ScoreExpr, Subquery,
 };
+use crate::query::search::{SearchBox, SearchQuery};
 
 const DEFAULT_LIMIT: usize = 10;
 
@@ -25,6 +26,14 @@ pub fn bm25(attribute: &str, text: &str) -> Query {
         query: Literal::from(text).0,
         last_as_prefix: false,
     })))
+}
+
+/// Ranks by relevance to text as typed into a search box, such as `"exact phrase" +rust -java price:<10`. No text is an error.
+pub fn search(text: &str) -> Query {
+    Query {
+        search: Some(SearchBox::new(text)),
+        ..Query::new(Ranking::Single(RankBy::Id))
+    }
 }
 
 /// Sorts by 1 to 8 keys from [`asc`] and [`desc`], then by id.
@@ -55,11 +64,12 @@ pub fn hybrid(queries: impl IntoIterator<Item = Query>) -> Query {
     Query::new(Ranking::Fusion(queries.into_iter().collect()))
 }
 
-/// A query, started by [`nearest`], [`bm25`], [`order_by`] or [`hybrid`].
+/// A query, started by [`nearest`], [`bm25`], [`search`], [`order_by`] or [`hybrid`].
 #[derive(Debug, Clone)]
 #[must_use]
 pub struct Query {
     ranking: Ranking,
+    search: Option<SearchBox>,
     limit: Option<usize>,
     offset: usize,
     filter: Option<Filter>,
@@ -78,6 +88,7 @@ impl Query {
     fn new(ranking: Ranking) -> Self {
         Self {
             ranking,
+            search: None,
             limit: None,
             offset: 0,
             filter: None,
@@ -132,7 +143,11 @@ impl Query {
 
     pub(super) fn into_request(self) -> Result<QueryRequest> {
         let Ranking::Fusion(queries) = self.ranking else {
-            return self.into_single().map(QueryRequest::from);
+            let consistency = self.consistency;
+            return Ok(QueryRequest {
+                consistency,
+                ..QueryRequest::new(vec![self.into_single()?])
+            });
         };
         let limit = self.limit.unwrap_or(DEFAULT_LIMIT);
         let fuse = Fuse {
@@ -149,7 +164,7 @@ impl Query {
             if let Some(filter) = &self.filter {
                 query = query.filter(filter.clone());
             }
-            query.into_single().map(Subquery::Rows)
+            query.into_single()
         });
         Ok(QueryRequest {
             fuse: Some(fuse),
@@ -158,11 +173,11 @@ impl Query {
         })
     }
 
-    fn into_single(self) -> Result<request::Query> {
+    fn into_single(self) -> Result<Subquery> {
         let Ranking::Single(rank_by) = self.ranking else {
             return Err(Error::invalid("hybrid queries cannot be nested"));
         };
-        Ok(request::Query {
+        let base = Subquery::Rows(request::Query {
             rank_by,
             limit: self.limit.unwrap_or(DEFAULT_LIMIT),
             per: None,
@@ -174,18 +189,22 @@ impl Query {
             distance_metric: None,
             consistency: self.consistency,
             allow_degraded: false,
+        });
+        Ok(match self.search {
+            None => base,
+            search => Subquery::Search(Box::new(SearchQuery {
+                base,
+                search,
+                facets: None,
+            })),
         })
     }
 }
 
 /// Builds the request that counts matching documents.
 pub(super) fn count(filter: Option<Filter>) -> Result<QueryRequest> {
-    Ok(QueryRequest::new(vec![Subquery::Totals(Aggregate {
-        folds: vec![("count".to_owned(), Fold::Count)],
-        groups: Vec::new(),
-        offset: 0,
-        limit: 1,
-        paging: Paging::Off,
-        filter: filter.map(Filter::into_tree).transpose()?,
-    })]))
+    let filter = filter.map(Filter::into_tree).transpose()?;
+    Ok(QueryRequest::new(vec![Subquery::Totals(Aggregate::count(
+        filter,
+    ))]))
 }

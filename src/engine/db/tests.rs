@@ -241,7 +241,10 @@ async fn invalid_writes_change_nothing() -> Result<()> {
         (with("year", 1.into()), "`year` occurs twice"),
         (with("id", 1.into()), "invalid attribute name"),
         (with("deep", deep), "array of array"),
-        (with("map", json!({"a": {}}).into()), "found object"),
+        (
+            with("map", json!([{"a": 1}, 2]).into()),
+            "a list of objects only",
+        ),
         (with("large", vec![mebibyte; 256].into()), "use `load`"),
         (valid().upsert([book(5, "", 0, [f32::NAN, 0.0])]), "finite"),
         (

@@ -107,6 +107,12 @@ impl Write {
         self
     }
 
+    /// Lets the upserted and patched documents expire after so many seconds.
+    pub fn ttl_seconds(mut self, seconds: u64) -> Self {
+        self.batch.ttl_seconds = Some(seconds);
+        self
+    }
+
     /// Lists the affected ids in the outcome.
     pub fn return_ids(mut self) -> Self {
         self.batch.return_affected_ids = true;

@@ -58,6 +58,7 @@ impl Engine {
     pub async fn evict(&self, name: &NamespaceName) -> Result<()> {
         let namespace = self.catalog.require(name).await?;
         self.shared.evict(name, &namespace.view());
+        self.shared.results.evict(namespace.id());
         Ok(())
     }
 

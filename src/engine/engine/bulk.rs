@@ -166,11 +166,12 @@ impl BulkLoad {
             return Ok(false);
         }
         let (schema, documents) = (Arc::clone(&state.schema), Arc::clone(batch));
+        let now = shared.clock.now();
         let bound = shared
             .compute
             .run(move || {
                 allocator::purge();
-                bind::bind(&schema, &documents)
+                bind::bind(&schema, &documents, now)
             })
             .await??;
         if bound.schema_changed {

@@ -43,6 +43,14 @@ pub struct Stats {
     pub dimensions: BTreeMap<String, u32>,
     /// The distance metric of the vectors, if there are any.
     pub metric: Option<DistanceMetric>,
+    /// Documents that queries see.
+    pub rows: u64,
+    /// Expired documents that are not yet purged.
+    pub expired_rows: u64,
+    /// Documents that can be restored.
+    pub soft_deleted_rows: u64,
+    /// Whether maintenance purges soft-deleted documents.
+    pub purges_soft_deleted: bool,
     /// Segment totals.
     pub segments: SegmentStats,
     /// Live unflushed rows.
@@ -122,4 +130,11 @@ pub struct Health {
     pub quarantined_objects: u64,
     /// Namespaces whose last read on this server failed, each with the offending object.
     pub unreadable_namespaces: Vec<(NamespaceName, String)>,
+}
+
+impl Stats {
+    /// The size of the segments' files and of the unflushed rows, bytes.
+    pub fn stored_bytes(&self) -> u64 {
+        self.segments.document_bytes + self.segments.index_bytes + self.tail_bytes
+    }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::Engine;
+use super::{Engine, expiry};
 use crate::catalog::Attempt;
 use crate::error::{Error, Result};
 use crate::lsm::state::Lifecycle;
@@ -146,7 +146,7 @@ impl Engine {
     }
 
     /// Checks for unflushed rows with a strong read, and cleans up the log if there are none. Also schedules index builds
-    /// and garbage collection. A closed namespace is not kept open.
+    /// and garbage collection, and purges hidden documents. A closed namespace is not kept open.
     ///
     /// Errors: `Unavailable`; `Corrupted`. Cancel safe.
     pub async fn find_unflushed(&self, name: &NamespaceName) -> Result<Option<UnflushedTail>> {
@@ -159,6 +159,9 @@ impl Engine {
             maintain::clean_rest(&namespace, &view.state).await?;
         }
         maintain::collect_soon(&namespace);
+        if self.shared.options.maintenance_ms > 0 {
+            expiry::maintain_or_warn(&namespace).await;
+        }
         Ok(waits_for(&view).map(|flushed| UnflushedTail {
             namespace: namespace.id(),
             flushed,

@@ -5,6 +5,7 @@
 mod admin;
 mod bulk;
 pub mod describe;
+mod expiry;
 mod finder;
 pub mod fsck;
 mod health;
@@ -38,6 +39,7 @@ pub use crate::namespace::{
     Compaction, DirtyNote, EngineOptions, GarbageCollection, IdempotencyKey, RecentMerges,
     WarmProgress, World, WriteLimits,
 };
+pub use crate::read::{Estimate, StoreCost};
 pub use crate::write::bind;
 
 /// The engine of one node. Cheap to clone.
@@ -67,11 +69,12 @@ impl Engine {
             let counted = counted.inspect_err(|error| maintain::consider_repair(&namespace, error));
             Attempt::of(namespace, self.shared.inspect_damage(counted))
         };
-        let (view, rows, bytes) = self.catalog.retry(name, attempt).await?;
+        let counts = self.catalog.retry(name, attempt).await?;
+        let view = &counts.view;
         Ok(Description {
             schema: Arc::clone(&view.schema),
-            rows: view.tail.live_rows + rows,
-            bytes: view.tail.live_bytes + bytes,
+            rows: counts.visible(),
+            bytes: view.tail.live_bytes + counts.segment_bytes,
             unindexed_rows: view.tail.live_rows,
             unindexed_bytes: view.tail.live_bytes,
             created_at: view.state.created_at,
@@ -128,6 +131,11 @@ impl Engine {
     /// Sets `ready` to false, so that load balancers stop sending requests.
     pub fn drain(&self) {
         self.shared.shutdown.trigger();
+    }
+
+    /// Resolves once the engine drains. Cancel safe.
+    pub async fn draining(&self) {
+        self.shared.shutdown.triggered().await;
     }
 
     /// Drains, then waits for in-flight commits and background work. Call it after the API layers have stopped.

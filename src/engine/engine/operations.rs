@@ -11,9 +11,9 @@ use futures::future::{BoxFuture, Shared};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use super::Engine;
+use super::{Engine, expiry};
 use crate::error::{Code, Error, ErrorKind, Result};
-use crate::maintain::{self, CompactionReport};
+use crate::maintain::CompactionReport;
 use crate::types::{NamespaceName, Timestamp};
 
 /// Operations tracked per node. Beyond this, the oldest finished ones are evicted.
@@ -109,7 +109,8 @@ impl Operations {
 
 impl Engine {
     /// Merges segments, removes deleted rows and waits for completion. With `if_needed`, runs only due merges; otherwise
-    /// fully compacts all writes acknowledged before this call.
+    /// fully compacts all writes acknowledged before this call. Soft-deleted documents are purged first: with `if_needed`,
+    /// only if they reach a threshold.
     ///
     /// Errors: `NotFound`, `Unavailable`, `OutcomeUnknown`; `Corrupted` naming the object; no documents are lost. Cancel
     /// safe: a started merge continues.
@@ -132,7 +133,8 @@ impl Engine {
         let id = shared.entropy.next_u128();
         let (operation, sender) = self.operations.begin(name, id, shared.clock.now())?;
         self.shared.tasks.spawn(async move {
-            let outcome = shared.inspect_damage(maintain::compact(&namespace, if_needed).await);
+            let outcome =
+                shared.inspect_damage(expiry::purge_and_compact(&namespace, if_needed).await);
             let at = shared.clock.now();
             // The receiver may have been dropped.
             let _ = sender.send(OperationOutcome { at, outcome });

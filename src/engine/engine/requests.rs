@@ -6,14 +6,15 @@ use super::Engine;
 use crate::catalog::Attempt;
 use crate::error::Result;
 use crate::maintain;
-use crate::namespace::{IdempotencyKey, Namespace, WriteRequest, not_found};
+use crate::namespace::{IdempotencyKey, WriteRequest, not_found};
 use crate::query::reply::{Coverage, QueryResponse, Reply};
 use crate::query::request::{Query, QueryRequest};
-use crate::read::QueryRunner;
+use crate::read::{self, Estimate, QueryRunner};
 use crate::store::count::RequestCounter;
 use crate::telemetry::Span;
 use crate::telemetry::metrics::usage::{Requests, Tally};
 use crate::types::document::{WriteBatch, WriteOutcome};
+use crate::types::operation::OperationKind;
 use crate::types::{NamespaceName, NamespaceSchema};
 use crate::write::{self, bind};
 
@@ -38,7 +39,10 @@ impl Engine {
         let attempt = || async {
             let namespace = match self.catalog.find(name).await? {
                 Some(open) => open,
-                None => self.create_for(name, &request.batch).await?,
+                None => match self.check_first_write(name, &request.batch)? {
+                    Some(failures) => return Ok(Attempt::Done(failures)),
+                    None => self.catalog.find_or_create(name).await?,
+                },
             };
             let written = write::write(&namespace, request.clone()).await;
             let written = written.inspect_err(|error| maintain::consider_repair(&namespace, error));
@@ -58,14 +62,31 @@ impl Engine {
         self.shared.inspect_damage(written)
     }
 
-    /// Creates the namespace for its first write, if the write says so, or by default if it has documents.
-    async fn create_for(&self, name: &NamespaceName, batch: &WriteBatch) -> Result<Arc<Namespace>> {
-        if !batch.create_namespace.unwrap_or(!batch.upserts.is_empty()) {
+    /// Checks that a write may create its namespace: it is valid, and says so or has documents. Returns the outcome instead if
+    /// all of its operations fail.
+    fn check_first_write(
+        &self,
+        name: &NamespaceName,
+        batch: &WriteBatch,
+    ) -> Result<Option<WriteOutcome>> {
+        let mut operations = batch.operations.iter().flatten();
+        let has_documents = !batch.upserts.is_empty()
+            || operations.any(|operation| operation.kind == OperationKind::Upsert);
+        if !batch.create_namespace.unwrap_or(has_documents) {
             return Err(not_found(name));
         }
-        // An invalid write must not create the namespace.
-        bind::bind(&NamespaceSchema::default(), batch)?;
-        self.catalog.find_or_create(name).await
+        let (empty, now) = (NamespaceSchema::default(), self.shared.clock.now());
+        let check = |schema: &NamespaceSchema| {
+            write::check_level(schema, self.shared.options.format_level).map(|()| None)
+        };
+        if batch.operations.is_none() {
+            return check(&bind::bind(&empty, batch, now)?.schema);
+        }
+        let net = write::fold(&empty, batch, now, |_| Ok(None))?;
+        match net.schema() {
+            Some(schema) => check(schema),
+            None => Ok(Some(net.outcome)),
+        }
     }
 
     /// Runs all subqueries of a request against one state.
@@ -110,6 +131,18 @@ impl Engine {
             response.is_err(),
         );
         response
+    }
+
+    /// Predicts the cost of a request without running it. Makes no store request unless the namespace must be opened.
+    ///
+    /// Errors: `NotFound`, `InvalidRequest` as for `query`; `Unavailable`. Cancel safe.
+    pub async fn estimate(&self, name: &NamespaceName, request: &QueryRequest) -> Result<Estimate> {
+        let attempt = || async {
+            let namespace = self.catalog.require(name).await?;
+            let estimate = read::estimate(&namespace, request);
+            Attempt::of(namespace, estimate)
+        };
+        self.catalog.retry(name, attempt).await
     }
 
     /// Runs a single query. Errors and cancel safety: as `query`.

@@ -6,8 +6,8 @@ use crate::catalog::Attempt;
 use crate::error::Result;
 use crate::lsm::entry::ClaimKind;
 use crate::lsm::{Policy, State, pick};
-use crate::namespace::{Compaction, View};
-use crate::read;
+use crate::namespace::Compaction;
+use crate::read::{self, RowCounts};
 use crate::types::{AttributeType, NamespaceName, limits};
 
 /// Approximate maximum of file blocks sampled to estimate cached bytes.
@@ -21,10 +21,11 @@ impl Engine {
             let counted = read::count_rows(&namespace).await;
             Attempt::of(namespace, self.shared.inspect_damage(counted))
         };
-        let (view, rows, _) = self.catalog.retry(name, attempt).await?;
+        let counts = self.catalog.retry(name, attempt).await?;
+        let view = &counts.view;
         let merging = view.state.settings().merging;
         let compaction = self.shared.options.compaction.of(&merging);
-        let mut stats = of(&view, rows, compaction);
+        let mut stats = of(&counts, compaction);
         stats.segments.cached_bytes = self.cached_bytes(&view.state);
         Ok(stats)
     }
@@ -42,8 +43,8 @@ impl Engine {
     }
 }
 
-/// Builds a view's statistics. `rows` is the number of live segment rows.
-fn of(view: &View, rows: u64, compaction: Compaction) -> Stats {
+fn of(counts: &RowCounts, compaction: Compaction) -> Stats {
+    let view = &counts.view;
     let state = &view.state;
     let vectors = state.schema.attributes.iter();
     let dimensions = vectors.filter_map(|(name, attribute)| match attribute.kind {
@@ -57,7 +58,11 @@ fn of(view: &View, rows: u64, compaction: Compaction) -> Stats {
         flushed_seq: state.flushed_seq,
         dimensions: dimensions.collect(),
         metric: state.schema.metric,
-        segments: of_segments(state, rows, &compaction.policy),
+        rows: counts.visible(),
+        expired_rows: counts.expired,
+        soft_deleted_rows: counts.soft_deleted,
+        purges_soft_deleted: state.settings().merging.purge_soft_deleted == Some(true),
+        segments: of_segments(state, counts.segment_rows, &compaction.policy),
         tail_rows: view.tail.live_rows,
         tail_bytes: view.tail.live_bytes,
         tail_memory_bytes: view.tail.memory_bytes,

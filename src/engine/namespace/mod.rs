@@ -10,6 +10,7 @@ mod dropped;
 mod due;
 mod freshness;
 mod handle;
+mod hidden;
 mod jobs;
 mod log;
 mod lost;
@@ -18,9 +19,11 @@ mod open;
 mod options;
 mod past;
 mod queue;
+mod results;
 mod speculate;
 mod usage;
 mod view;
+mod visibility;
 
 pub(crate) use self::append::{AppendAttempt, ensure_effective};
 pub(crate) use self::deletes::SegmentDeletes;
@@ -42,5 +45,7 @@ pub use self::options::{Compaction, EngineOptions, GarbageCollection, WriteLimit
 pub(crate) use self::past::not_retained;
 pub use self::queue::IdempotencyKey;
 pub(crate) use self::queue::{WriteReply, WriteRequest};
+pub(crate) use self::results::Repetition;
 pub(crate) use self::speculate::{FreshView, Speculation, while_proving};
 pub(crate) use self::view::View;
+pub(crate) use self::visibility::Visibility;

@@ -35,6 +35,10 @@ pub struct EngineOptions {
     /// Initial timeout of another node's claim, in milliseconds on this node's clock. Too short a timeout only wastes that
     /// node's work.
     pub claim_patience_ms: u64,
+    /// Interval between purges of hidden documents, in milliseconds; 0 for never.
+    pub maintenance_ms: u64,
+    /// Delay between an expiry and its automatic purge, in milliseconds.
+    pub expiry_grace_ms: u64,
     /// Compaction settings.
     pub compaction: Compaction,
     /// Garbage collection settings.
@@ -43,6 +47,8 @@ pub struct EngineOptions {
     pub open_namespaces_max: usize,
     /// Memory for blocks and footers of segments, bytes.
     pub cache_bytes: u64,
+    /// Size of the result cache, in bytes; 0 disables it. Off unless set, so that repeating a query measures it.
+    pub result_cache_bytes: u64,
     /// Maximum concurrent queries.
     pub max_concurrent_queries: usize,
     /// Memory for the columns and documents that queries read, bytes.
@@ -102,6 +108,7 @@ impl Compaction {
             max_segments,
             dead_rows,
             dead_percent,
+            ..
         } = *merging;
         let policy = self.policy;
         Self {
@@ -178,7 +185,9 @@ impl Default for EngineOptions {
     fn default() -> Self {
         Self {
             always_check_anchor: false,
-            format_level: Link::LEVEL,
+            format_level: NamespaceSchema::LEVEL,
+            maintenance_ms: limits::MAINTENANCE_SECONDS * 1_000,
+            expiry_grace_ms: limits::EXPIRY_GRACE_SECONDS * 1_000,
             tail_slow_bytes: limits::TAIL_BYTES_SLOW,
             tail_max_bytes: limits::TAIL_BYTES_MAX,
             node_tail_bytes: 4 * limits::TAIL_BYTES_MAX,
@@ -194,6 +203,7 @@ impl Default for EngineOptions {
             gc: GarbageCollection::default(),
             open_namespaces_max: limits::OPEN_NAMESPACES_MAX,
             cache_bytes: limits::CACHE_BYTES_DEFAULT_MAX,
+            result_cache_bytes: 0,
             max_concurrent_queries: 64,
             query_bytes: limits::QUERY_BYTES_DEFAULT,
             query_queue_ms: 800,

@@ -10,6 +10,7 @@ use super::jobs::MergeScope;
 use super::log::Log;
 use super::node::NodeState;
 use super::options::Compaction;
+use super::visibility::Visibility;
 use crate::filter::RowMask;
 use crate::lsm::{self, Segment, State, TailView};
 use crate::segment::SegmentReader;
@@ -25,7 +26,9 @@ pub(crate) struct View {
     pub(crate) tail: TailView,
     /// A reader for each live segment, in the order of the state.
     pub(crate) segments: Arc<[SegmentReader]>,
-    /// The visible rows of each segment, computed lazily.
+    /// The most recent result of hiding rows.
+    pub(super) visibility: tokio::sync::Mutex<Option<Visibility>>,
+    /// The live rows of each segment, computed lazily.
     pub(crate) live_rows: OnceCell<Arc<[Arc<RowMask>]>>,
     /// Whether a segment lacks an index that the schema requires, computed lazily.
     lacks_index: OnceLock<bool>,
@@ -55,6 +58,7 @@ impl View {
         Self {
             segments: state.segments.iter().map(reader).collect(),
             live_rows: OnceCell::new(),
+            visibility: tokio::sync::Mutex::default(),
             lacks_index: OnceLock::new(),
             merge_after: OnceLock::new(),
             reads: AtomicU64::new(0),

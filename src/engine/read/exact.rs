@@ -12,7 +12,7 @@ use crate::error::Result;
 use crate::filter::RowMask;
 use crate::namespace::of_segment;
 use crate::segment::{ResidentVectors, VectorPiece};
-use crate::vector::ivf::Candidate;
+use crate::vector::ivf::{Candidate, SearchWork};
 use crate::vector::{PreparedQuery, TopK};
 
 /// Maximum rows of a segment that are read individually.
@@ -39,6 +39,7 @@ async fn compare_all(part: &Part, wanted: NearestQuery<'_>) -> Result<TopK<u32, 
     let (mask, k) = (&part.live, wanted.count);
     let query = PreparedQuery::new(wanted.metric, wanted.vector);
     let n_rows = mask.count();
+    part.count_work(SearchWork::exact(n_rows));
     if n_rows <= ROWS_LOOKED_UP_MAX && is_sparse(n_rows, mask.len()) {
         // A segment's row count fits in a u32.
         let rows: Vec<u32> = mask.iter().map(|row| row as u32).collect();
@@ -119,6 +120,7 @@ pub(super) async fn rerank(
             &indexed[of_segment[0].index as usize].part,
             rest.split_off(..of_segment.len()).unwrap_or_default(),
         );
+        part.count_work(SearchWork::exact(rows.len()));
         let vectors = part.reader.resident_vectors(wanted.attribute);
         match vectors
             .filter(|vectors| chosen.len() * vectors.row_bytes() <= RERANKED_IN_PLACE_BYTES)

@@ -6,9 +6,9 @@ use super::choose::{FilterUse, choose};
 use super::near::{self, Strategy};
 use super::scan;
 use super::source::{Part, Source};
-use super::subquery::BoundSubquery;
+use super::subquery::{BoundAsk, BoundSubquery};
 use crate::error::Result;
-use crate::filter::{BoundFilter, Verdict};
+use crate::filter::Verdict;
 use crate::namespace::of_segment;
 use crate::query::order::{BoundOrder, OrderBy};
 use crate::query::reply::SubqueryResult;
@@ -24,7 +24,7 @@ pub(super) async fn of(
     source: &Source,
     seq: WalSeq,
     request: &QueryRequest,
-    bound: &[BoundSubquery],
+    asks: &[BoundAsk<'_>],
 ) -> Result<SubqueryResult> {
     let mut text = String::new();
     let tail: usize = source.tail.chunks.iter().map(|chunk| chunk.len()).sum();
@@ -38,13 +38,19 @@ pub(super) async fn of(
             source.tail.live_rows
         ),
     );
-    for (number, (bound, ask)) in bound.iter().zip(&request.asks).enumerate() {
+    for (
+        number,
+        BoundAsk {
+            bound, plain: ask, ..
+        },
+    ) in asks.iter().enumerate()
+    {
         line(
             &mut text,
             0,
             format_args!("query {number}: {}", describe_subquery(source, bound)),
         );
-        let filter = filter_of(bound);
+        let filter = bound.filter();
         let (parts, stats) = scan::prune_segments(source, filter);
         match filter {
             None => line(&mut text, 1, format_args!("filter: none")),
@@ -109,7 +115,7 @@ pub(super) async fn of(
 
 /// Describes a segment's filter plan and its cost inputs.
 async fn describe_filter(part: &Part, verdict: Verdict, bound: &BoundSubquery) -> Result<String> {
-    let filter = filter_of(bound).filter(|_| verdict != Verdict::Always);
+    let filter = bound.filter().filter(|_| verdict != Verdict::Always);
     let (filter, wanted) = match (filter, bound) {
         (None, _) | (_, BoundSubquery::Recall(_)) => {
             return Ok("no row needs the filter".to_owned());
@@ -159,14 +165,6 @@ async fn describe_vector_search(part: &Part, bound: &BoundSubquery) -> Result<St
 fn line(text: &mut String, depth: usize, args: std::fmt::Arguments<'_>) {
     // Writing into a string cannot fail.
     let _ = writeln!(text, "{:indent$}{args}", "", indent = 2 * depth);
-}
-
-fn filter_of(bound: &BoundSubquery) -> Option<&BoundFilter> {
-    match bound {
-        BoundSubquery::Rows(query) => query.filter.as_ref(),
-        BoundSubquery::Totals(totals) => totals.filter.as_ref(),
-        BoundSubquery::Recall(_) => None,
-    }
 }
 
 fn describe_subquery(source: &Source, bound: &BoundSubquery) -> String {

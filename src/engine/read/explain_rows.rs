@@ -3,14 +3,21 @@
 use std::sync::Arc;
 
 use super::source::Source;
-use super::totals;
+use super::{scan, totals};
 use crate::error::Result;
-use crate::query::BoundTotals;
-use crate::query::reply::{SubqueryResult, Total};
-use crate::query::request::{Aggregate, Fold, Paging, Subquery};
+use crate::filter::describe::{conditions, describe};
+use crate::query::reply::{ComputedValue, Dist, Profile, Row, SubqueryResult};
+use crate::query::request::{Aggregate, Compute, Query, RankBy, ScoreExpr, Subquery};
+use crate::query::{self, BoundTotals};
+use crate::rows::raw;
+use crate::types::filter::Filter;
+use crate::types::{DocId, RowMap};
 
-/// Annotates result rows with the index of their subquery and the number of rows its filter excluded, which takes a separate
-/// count query. Errors: as for a query. Cancel safe.
+/// Conditions of a filter that an explanation lists.
+const CONDITIONS_MAX: usize = 32;
+
+/// Completes the explanations of a subquery's rows. A filter takes a count query, and one with `OR` a read of the rows.
+/// Errors: as for a query. Cancel safe.
 pub(super) async fn complete(
     source: &Source,
     at: usize,
@@ -20,31 +27,96 @@ pub(super) async fn complete(
     let (Subquery::Rows(query), SubqueryResult::Rows(rows)) = (ask, found) else {
         return Ok(());
     };
-    let filtered_out = match &query.filter {
-        None => 0,
+    let work = source
+        .work
+        .as_ref()
+        .map(|work| *work.lock())
+        .unwrap_or_default();
+    let matching = match &query.filter {
+        None => source.live_rows(),
         Some(filter) => {
-            let count = Aggregate {
-                offset: 0,
-                folds: vec![("matching".to_owned(), Fold::Count)],
-                groups: Vec::new(),
-                limit: 1,
-                paging: Paging::Off,
-                filter: Some(filter.clone()),
-            };
-            let count = BoundTotals::bind(&count, &source.schema)?;
-            let counted = totals::run(source, &Arc::new(count)).await?.found;
-            let matching = match counted {
-                SubqueryResult::Totals(totals) => match totals.first() {
-                    Some((_, Total::Integer(count))) => u64::try_from(*count).unwrap_or(0),
-                    _ => 0,
-                },
-                _ => 0,
-            };
-            source.live_rows().saturating_sub(matching)
+            let count = BoundTotals::bind(&Aggregate::count(Some(filter.clone())), &source.schema)?;
+            totals::run(source, &Arc::new(count)).await?.found.count()
         }
     };
-    for explained in rows.iter_mut().flat_map(|row| &mut row.explained) {
-        (explained.query, explained.filtered_out) = (at, filtered_out);
+    let conditions: Vec<_> = query
+        .filter
+        .iter()
+        .flat_map(conditions)
+        .take(CONDITIONS_MAX)
+        .collect();
+    let uncertain = conditions.iter().filter(|(_, is_implied)| !is_implied);
+    let tested = test_rows(
+        source,
+        rows,
+        uncertain
+            .map(|(condition, _)| (*condition).clone())
+            .collect(),
+    )
+    .await?;
+    let is_vector = matches!(query.rank_by, RankBy::Vector { .. });
+    let profile = Arc::new(Profile {
+        metric: source.schema.metric.filter(|_| is_vector),
+        filter: query.filter.as_ref().map(describe),
+        conditions: conditions
+            .iter()
+            .map(|(condition, _)| describe(condition))
+            .collect(),
+        filtered_out: source.live_rows().saturating_sub(matching),
+        candidates: if is_vector {
+            work.distances().min(matching)
+        } else {
+            matching
+        },
+        work,
+    });
+    for row in rows {
+        let mut results = tested.get(&row.id).into_iter().flatten();
+        let satisfies: Vec<bool> = conditions
+            .iter()
+            .map(|(_, is_implied)| *is_implied || results.next() == Some(&true))
+            .collect();
+        for explained in &mut row.explained {
+            (explained.query, explained.profile) = (at, Arc::clone(&profile));
+            explained.satisfies.clone_from(&satisfies);
+        }
     }
     Ok(())
+}
+
+/// Evaluates each condition on each row.
+async fn test_rows(
+    source: &Source,
+    rows: &[Row],
+    conditions: Vec<Filter>,
+) -> Result<RowMap<DocId, Vec<bool>>> {
+    if rows.is_empty() || conditions.is_empty() {
+        return Ok(RowMap::default());
+    }
+    let ids = rows.iter().map(|row| raw::of_id(&row.id)).collect();
+    let by_id = Query {
+        filter: Some(Filter::In {
+            attribute: "id".to_owned(),
+            values: ids,
+            negated: false,
+        }),
+        ..Query::new(RankBy::Id, rows.len())
+    };
+    let is_free = |name: &String| {
+        source.schema.get(name).is_none() && source.schema.nesting.get(name).is_none()
+    };
+    let names = (0..)
+        .map(|number: usize| format!("condition {number}"))
+        .filter(is_free);
+    let compute = names
+        .zip(conditions)
+        .map(|(name, filter)| (name, Compute::Score(ScoreExpr::Filter(filter))))
+        .collect();
+    let bound = Arc::new(query::bind(&Query { compute, ..by_id }, &source.schema)?);
+    let holds =
+        |(_, value): &(Arc<str>, ComputedValue)| *value == ComputedValue::Dist(Dist::Score(1.0));
+    let tested = scan::run(source, &bound).await?.found.into_iter();
+    Ok(tested
+        .map(|row| (row.id, row.computed.iter().map(holds).collect()))
+        .collect())
 }

@@ -198,7 +198,7 @@ fn weight(
     winners: &[Winner],
     fetched: &FetchedRows,
 ) -> Result<u64> {
-    if query.is_bare() && !source.explains {
+    if query.is_bare() && source.work.is_none() {
         return Ok(size_of_val(winners) as u64);
     }
     // Computed values can be arbitrarily expensive.
@@ -269,7 +269,7 @@ fn build_rows(
             dist: winner.dist,
             attributes,
             computed: Vec::new(),
-            explained: match source.explains {
+            explained: match source.work.is_some() {
                 true => vec![explanation(source, query.offset + at + 1, winner)?],
                 false => Vec::new(),
             },
@@ -316,11 +316,10 @@ fn explanation(source: &Source, rank: usize, winner: &Winner) -> Result<Explanat
         .as_ref()
         .map(|texts| texts.terms_of(winner.place));
     Ok(Explanation {
-        query: 0,
         rank,
         dist: winner.dist,
         terms: terms.transpose()?.unwrap_or_default(),
-        filtered_out: 0,
+        ..Explanation::default()
     })
 }
 

@@ -144,7 +144,7 @@ impl JoinedParts {
         };
         let work = move || {
             let joint = &self.shared.joint;
-            let (found, n_bytes) = match strategy {
+            let (search, n_bytes) = match strategy {
                 Strategy::Partial(index) => index.scan(search, ScanFilter::All),
                 Strategy::Slots(filter) => joint.scan(search, ScanFilter::Slots(&filter)),
                 Strategy::CodesByRow => self.score_rows(search),
@@ -154,7 +154,10 @@ impl JoinedParts {
                 ),
                 Strategy::ProbeClusters => self.probe_clusters(search),
             };
-            (self.of_segments(found), n_bytes, self.segments)
+            if let Some((_, first)) = self.segments.first() {
+                first.part.count_work(search.work());
+            }
+            (self.of_segments(search.finish()), n_bytes, self.segments)
         };
         let (found, n_bytes, segments) = compute
             .run_sized(if is_short { 0 } else { u64::MAX }, work)
@@ -241,7 +244,7 @@ impl JoinedParts {
     }
 
     /// Probes the clusters near the query. Also returns the bytes of codes scanned.
-    fn probe_clusters(&self, search: Search) -> (Vec<Candidate>, usize) {
+    fn probe_clusters(&self, search: Search) -> (Search, usize) {
         let joint = &self.shared.joint;
         let mut live = vec![None; self.shared.members.len()];
         for (member, one) in &self.segments {
@@ -271,14 +274,14 @@ impl JoinedParts {
     }
 
     /// Scores the code of each matching row.
-    fn score_rows(&self, mut search: Search) -> (Vec<Candidate>, usize) {
+    fn score_rows(&self, mut search: Search) -> (Search, usize) {
         let joint = &self.shared.joint;
         let mut places: Vec<RowSlot> = places(joint, &self.masks()).collect();
         let n_bytes = places.len() * joint.clusters().row_bytes();
         joint.clusters().by_cluster(&mut places, |cluster, places| {
             search.score_rows(0, cluster, places, joint.bytes(cluster).codes);
         });
-        (search.finish(), n_bytes)
+        (search, n_bytes)
     }
 
     /// Maps candidates from joined row numbers to segment and row.

@@ -14,6 +14,7 @@ use crate::namespace::{Namespace, ReportDue, SEGMENTS_AT_ONCE, View, of_segment}
 use crate::rows;
 use crate::segment::SegmentBatch;
 use crate::types::DocId;
+use crate::types::system::Cutoffs;
 
 /// Excess ids collected before the largest are discarded.
 const SLACK: usize = 65_536;
@@ -47,11 +48,12 @@ pub(crate) async fn matching_ids(
     namespace: &Arc<Namespace>,
     view: &View,
     filter: &BoundFilter,
+    cutoffs: Cutoffs,
     most: usize,
     report: ReportDue,
 ) -> Result<(Vec<DocId>, bool)> {
-    let live = namespace.live_rows(view).await?;
-    let source = Source::new(view, live, &namespace.shared);
+    let visibility = namespace.visibility(view, cutoffs).await?;
+    let source = Source::new(view, visibility, &namespace.shared);
     let mut found = SmallestIds {
         ids: Vec::new(),
         most,

@@ -1,16 +1,18 @@
 //! The read path: get a sufficiently fresh view, bind the query, scan, fetch the winners.
 //!
 //! Owns: searching the tail and segments together, and the coverage a response reports. Must not know: HTTP, how commits work.
-//! Read `QueryRunner` first, then `scan.rs`, `tail.rs`, `segment.rs`, `merge.rs`, `fetch.rs`. `text.rs` and `by_text.rs` handle
+//! Read `QueryRunner` first, then `execute.rs`, `scan.rs`, `tail.rs`, `segment.rs`, `merge.rs`, `fetch.rs`. `text.rs` and `by_text.rs` handle
 //! text scores, `totals.rs` aggregates, `matching.rs` writes by filter, `explain_plan.rs` plan descriptions, `recall.rs` recall
-//! measurement.
+//! measurement, `typos.rs` spelling, `estimate/` predicted costs.
 //!
 //! Rare branches are boxed: a future is as large as its largest branch, and every query moves it several times.
 
 mod by_text;
 mod choose;
 mod count;
+mod estimate;
 mod exact;
+mod execute;
 mod explain_plan;
 mod explain_rows;
 mod fetch;
@@ -34,21 +36,18 @@ mod tail;
 mod tests;
 mod text;
 mod totals;
+mod typos;
 mod unread;
 mod warmup;
 
 use std::collections::BTreeSet;
-use std::pin::pin;
 use std::sync::Arc;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use futures::stream::{self, StreamExt, TryStreamExt};
 
-use self::sample::sample_recall;
 use self::scan::{ScanStats, SubqueryOutput};
 use self::source::Source;
-use self::subquery::BoundSubquery;
 use self::warmup::spawn_warmup;
 use crate::error::{ErrorKind, Result};
 use crate::lsm::SegmentId;
@@ -57,22 +56,20 @@ use crate::namespace::{
     DueOnRead, FreshView, MissingObject, Namespace, RESTARTS_MAX, ReportDue, Speculation, View,
     degraded, is_missing, not_found, not_retained, segment_in, while_proving,
 };
-use crate::query;
 use crate::query::cursor::Cursor;
-use crate::query::reply::{Coverage, QueryResponse, SubqueryResult};
+use crate::query::reply::{Coverage, QueryResponse};
 use crate::query::request::QueryRequest;
 use crate::store::StoreKind;
 use crate::telemetry::Span;
 
-pub(crate) use self::count::count_rows;
+pub(crate) use self::count::{RowCounts, count_rows};
+pub(crate) use self::estimate::estimate;
+pub use self::estimate::{Estimate, StoreCost};
 pub(crate) use self::fetch::stored_documents;
 #[cfg(test)]
 pub(crate) use self::joined_index::joined_index;
 pub(crate) use self::matching::matching_ids;
 pub(crate) use self::sum::row_sum;
-
-/// Subqueries of a request that run concurrently. Bounds memory, as each scans segments.
-const SUBQUERIES_AT_ONCE: usize = 2;
 
 /// The execution of one query request.
 pub(crate) struct QueryRunner<'a> {
@@ -161,7 +158,7 @@ impl QueryRunner<'_> {
         }
     }
 
-    /// Runs the request on one view, skipping the segments in `left_out`.
+    /// Runs the request on one view, skipping the segments in `left_out`, unless the result cache has its result.
     async fn run_view(
         &self,
         namespace: &Arc<Namespace>,
@@ -172,6 +169,20 @@ impl QueryRunner<'_> {
         if view.state.life != Lifecycle::Live {
             return Err(not_found(&namespace.name));
         }
+        let cutoffs = namespace.cutoffs(view);
+        let key = shared
+            .results
+            .key(namespace.id(), self.request)
+            .filter(|_| left_out.is_empty());
+        if let Some(response) = key
+            .as_ref()
+            .and_then(|key| shared.results.get(key, self.request, view, cutoffs))
+        {
+            if response.next.is_some() {
+                namespace.keep_past(view);
+            }
+            return Ok(response);
+        }
         let began_ms = shared.clock.monotonic_ms();
         let planning = Span::child("plan");
         let bound = subquery::bind_all(self.request, &view.schema)?;
@@ -179,27 +190,37 @@ impl QueryRunner<'_> {
             subquery::permit(&bound, view)?;
         }
         drop(planning);
-        let live = match left_out.is_empty() {
-            true => namespace.live_rows(view).await?,
-            false => Box::pin(namespace.live_rows_without(view, left_out)).await?,
+        let visibility = match left_out.is_empty() {
+            true => namespace.visibility(view, cutoffs).await?,
+            false => {
+                let live = Box::pin(namespace.live_rows_without(view, left_out)).await?;
+                Box::pin(namespace.hide(view, live, cutoffs)).await?
+            }
         };
         let degraded = degraded(view, left_out);
         let n_left_out = degraded
             .as_ref()
             .map_or(0, |lost| lost.segments.len() as u64);
-        let source = Source::new(view, live, shared)
+        let period = visibility.period;
+        let source = Source::new(view, visibility, shared)
             .with_plan(self.request.plan)
             .with_target_recall(self.request.target_recall)
             .with_explanations(self.request.explain_rows);
-        let SubqueryOutput { found, next, stats } = match self.request.explain {
-            true => SubqueryOutput {
-                found: vec![
-                    Box::pin(explain_plan::of(&source, view.seq, self.request, &bound)).await?,
-                ],
-                next: None,
-                stats: ScanStats::default(),
-            },
-            false => run_subqueries(namespace, &source, self.request, bound).await?,
+        let SubqueryOutput {
+            found: (found, reports),
+            next,
+            stats,
+        } = match self.request.explain {
+            true => {
+                let plan =
+                    Box::pin(explain_plan::of(&source, view.seq, self.request, &bound)).await?;
+                SubqueryOutput {
+                    found: (vec![plan], Vec::new()),
+                    next: None,
+                    stats: ScanStats::default(),
+                }
+            }
+            false => execute::run(namespace, &source, self.request, bound).await?,
         };
         let next = next.map(|place| {
             namespace.keep_past(view);
@@ -221,7 +242,7 @@ impl QueryRunner<'_> {
         let coverage = Coverage {
             as_of_seq: view.seq,
             rows_total: source.live_rows(),
-            unindexed_rows: view.tail.live_rows,
+            unindexed_rows: source.tail.live_rows,
             bytes_total: source.live_bytes(),
             segments_searched: stats.segments_searched,
             // Skipped segments are reported separately.
@@ -230,12 +251,21 @@ impl QueryRunner<'_> {
             // Costs are filled in when the request completes.
             ..Coverage::default()
         };
-        Ok(QueryResponse {
+        let response = QueryResponse {
             found,
+            reports,
             coverage,
             degraded,
             next,
-        })
+            nesting: view.schema.nesting.clone(),
+            metric: view.schema.metric,
+        };
+        if let Some(key) = key {
+            shared
+                .results
+                .put(key, self.request, view, period, &response);
+        }
+        Ok(response)
     }
 
     /// Gets a sufficiently fresh view while speculatively querying the cached one. The result is kept if the views are the same.
@@ -280,77 +310,4 @@ fn note_unread(namespace: &Arc<Namespace>, source: &Source, report: ReportDue) -
         report(namespace, DueOnRead::Repair(error));
     }
     !unread.is_empty()
-}
-
-/// Runs the subqueries of a request with bounded concurrency.
-async fn run_subqueries(
-    namespace: &Namespace,
-    source: &Source,
-    request: &QueryRequest,
-    bound: Vec<BoundSubquery>,
-) -> Result<SubqueryOutput<Vec<SubqueryResult>>> {
-    let answers: Vec<SubqueryOutput<SubqueryResult>> = match <[BoundSubquery; 1]>::try_from(bound) {
-        Ok([only]) => vec![run_subquery(namespace, source, only).await?],
-        Err(several) => {
-            let answers: Vec<_> = several
-                .into_iter()
-                .map(|bound| run_subquery(namespace, source, bound))
-                .collect();
-            stream::iter(answers)
-                .buffered(SUBQUERIES_AT_ONCE)
-                .try_collect()
-                .await?
-        }
-    };
-    let mut stats = ScanStats::default();
-    let mut found = Vec::with_capacity(answers.len());
-    let mut next = None;
-    for (at, mut one) in answers.into_iter().enumerate() {
-        if request.explain_rows {
-            Box::pin(explain_rows::complete(
-                source,
-                at,
-                &request.asks[at],
-                &mut one.found,
-            ))
-            .await?;
-        }
-        found.push(one.found);
-        stats.add(one.stats);
-        // At most one cursor: only single-query requests are paginated.
-        next = next.or(one.next);
-    }
-    if let Some(fuse) = request.fuse.clone() {
-        let lists = found.into_iter().map(SubqueryResult::into_rows).collect();
-        let rows = source.compute.run(move || query::fuse::fuse(lists, &fuse));
-        found = vec![SubqueryResult::Rows(rows.await?)];
-    }
-    Ok(SubqueryOutput { found, next, stats })
-}
-
-/// Runs one subquery.
-async fn run_subquery(
-    namespace: &Namespace,
-    source: &Source,
-    bound: BoundSubquery,
-) -> Result<SubqueryOutput<SubqueryResult>> {
-    let (span, began_us) = (Span::child("search"), namespace.shared.clock.monotonic_us());
-    let kind = bound.kind();
-    let answered = match bound {
-        BoundSubquery::Rows(query) => {
-            let answered = span.scope(pin!(scan::run(source, &query))).await?;
-            if answered.stats.by_codes {
-                sample_recall(namespace, source, &query, &answered.found);
-            }
-            answered.map(SubqueryResult::Rows)
-        }
-        BoundSubquery::Totals(plan) => span.scope(Box::pin(totals::run(source, &plan))).await?,
-        BoundSubquery::Recall(asked) => span.scope(Box::pin(recall::run(source, &asked))).await?,
-    };
-    span.text("elacsym.kind", kind)
-        .number("elacsym.segments", answered.stats.segments_searched);
-    let seconds = namespace.shared.clock.seconds_since(began_us);
-    let metrics = &namespace.shared.metrics.query;
-    metrics.observe(kind, seconds, answered.stats.scanned_rows);
-    Ok(answered)
 }

@@ -23,7 +23,7 @@ use crate::segment::{ClusterCodes, Codes};
 use crate::telemetry::Span;
 use crate::types::AttrId;
 use crate::vector::ivf::{
-    ClusterBytes, ClusterProbe, Clusters, RowSlot, Search, SearchTarget, deviations,
+    ClusterBytes, ClusterProbe, Clusters, MISSED, RowSlot, Search, SearchTarget, deviations,
 };
 use crate::vector::rabitq::CodeQuery;
 
@@ -107,8 +107,23 @@ pub(super) enum Strategy {
 /// Chooses the strategy for finding the `wanted` nearest of `matching` rows.
 pub(super) fn strategy(clusters: &VectorClusters, matching: usize, wanted: usize) -> Strategy {
     let clusters = &clusters.clusters;
-    let few = wanted.max(2 * clusters.len()).min(ROWS_LOOKED_UP_MAX);
-    match clusters.is_few(matching, wanted) {
+    strategy_for(
+        clusters.len(),
+        clusters.clusters_near_matching(wanted, matching, MISSED),
+        matching,
+        wanted,
+    )
+}
+
+/// Like [`strategy`], for an index of `n_clusters` of which a search would probe `n_near`.
+pub(super) fn strategy_for(
+    n_clusters: usize,
+    n_near: usize,
+    matching: usize,
+    wanted: usize,
+) -> Strategy {
+    let few = wanted.max(2 * n_clusters).min(ROWS_LOOKED_UP_MAX);
+    match Clusters::is_few_for(n_near, matching, wanted) {
         true if matching <= few => Strategy::ExactScan,
         true => Strategy::CodesByRow,
         false => Strategy::ProbeClusters,
@@ -250,6 +265,7 @@ async fn search(
         }
     }
     note_read(indexed, &read, wanted.attribute);
+    indexed[0].part.count_work(search.work());
     rerank(indexed, search.finish(), wanted).await
 }
 

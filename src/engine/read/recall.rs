@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::fetch::from_segments;
 use super::scan::{self, ScanStats, SubqueryOutput};
 use super::source::Source;
+use super::tail;
 use crate::error::{Error, Result};
 use crate::filter::{self, BoundFilter};
 use crate::query::bind::{BoundQuery, BoundRank, bind_vector};
@@ -166,7 +167,7 @@ async fn picked(source: &Source, asked: &BoundRecall) -> Result<Vec<Vec<f32>>> {
         }
     };
     for chunk in source.tail.chunks.iter() {
-        for row in (0..chunk.len()).filter(|row| chunk.is_visible(*row, source.tail.seq)) {
+        for row in tail::live(chunk, source).iter() {
             if wanted.next_if_eq(&before).is_some() {
                 add(rows::value_at(chunk.rows(), attr, row));
             }

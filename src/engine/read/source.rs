@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use futures::future;
+use parking_lot::Mutex;
 
 use super::text::Texts;
 use super::unread::UnreadableIndexes;
@@ -11,21 +12,24 @@ use super::warmup::WarmupQueue;
 use crate::error::Result;
 use crate::filter::{BoundFilter, RowMask};
 use crate::lsm::TailView;
-use crate::namespace::{NodeState, RecallFloor, View};
+use crate::namespace::{NodeState, RecallFloor, View, Visibility};
 use crate::query::BoundQuery;
 use crate::query::plan::Plan;
 use crate::runtime::ComputePool;
 use crate::segment::SegmentReader;
 use crate::store::cache::{BlockCache, Purpose, ScanShare};
 use crate::telemetry::Span;
+use crate::types::system::Cutoffs;
 use crate::types::{AttrId, NamespaceSchema};
-use crate::vector::ivf::MISSED;
+use crate::vector::ivf::{MISSED, SearchWork};
 
 /// A state to read from. Clones share the data.
 #[derive(Debug, Clone)]
 pub(crate) struct Source {
     pub(crate) schema: Arc<NamespaceSchema>,
     pub(crate) tail: TailView,
+    /// The predicates that hide rows of the tail.
+    pub(crate) cutoffs: Cutoffs,
     pub(crate) segments: Arc<[SegmentReader]>,
     /// The visible rows of each segment.
     pub(crate) live: Arc<[Arc<RowMask>]>,
@@ -44,8 +48,8 @@ pub(crate) struct Source {
     pub(super) texts: Option<Arc<Texts>>,
     /// Bytes that its scans may bring into the cache.
     pub(super) scan_bytes: u64,
-    /// Whether result rows carry explanations.
-    pub(super) explains: bool,
+    /// The work of vector searches; set if result rows carry explanations.
+    pub(super) work: Option<Arc<Mutex<SearchWork>>>,
 }
 
 /// The address of a row.
@@ -87,12 +91,16 @@ impl PartId {
 }
 
 impl Source {
-    pub(crate) fn new(view: &View, live: Arc<[Arc<RowMask>]>, shared: &NodeState) -> Self {
+    pub(crate) fn new(view: &View, visibility: Visibility, shared: &NodeState) -> Self {
         Self {
             schema: Arc::clone(&view.schema),
-            tail: view.tail.clone(),
+            tail: TailView {
+                live_rows: view.tail.live_rows - visibility.hidden_in_tail,
+                ..view.tail.clone()
+            },
+            cutoffs: visibility.period.cutoffs,
             segments: Arc::clone(&view.segments),
-            live,
+            live: visibility.segments,
             compute: Arc::clone(&shared.compute),
             cache: Arc::clone(&shared.cache),
             plan: None,
@@ -102,7 +110,7 @@ impl Source {
             warmup: Arc::default(),
             texts: None,
             scan_bytes: shared.cache.scan_bytes(),
-            explains: false,
+            work: None,
         }
     }
 
@@ -118,9 +126,9 @@ impl Source {
         self
     }
 
-    /// Sets whether result rows carry explanations.
+    /// Sets whether result rows carry explanations, and restarts the count of work.
     pub(super) fn with_explanations(mut self, explains: bool) -> Self {
-        self.explains = explains;
+        self.work = explains.then(Arc::default);
         self
     }
 
@@ -142,6 +150,7 @@ impl Source {
         Self {
             segments: segments.collect(),
             scan_bytes: 0,
+            work: None,
             ..self.clone()
         }
     }
@@ -161,9 +170,15 @@ impl Source {
                 unread: Arc::clone(&self.unread),
                 warmup: Arc::clone(&self.warmup),
                 texts: self.texts.clone(),
+                work: self.work.clone(),
                 compute: Arc::clone(&self.compute),
             })
             .collect()
+    }
+
+    /// Counts the work of a vector search in the tail, for explanations.
+    pub(super) fn count_work(&self, work: SearchWork) {
+        count(self.work.as_ref(), work);
     }
 
     /// Rows that are visible, in the tail and in segments.
@@ -201,10 +216,22 @@ pub(super) struct Part {
     pub(super) unread: Arc<UnreadableIndexes>,
     pub(super) warmup: Arc<WarmupQueue>,
     pub(super) texts: Option<Arc<Texts>>,
+    work: Option<Arc<Mutex<SearchWork>>>,
     pub(super) compute: Arc<ComputePool>,
 }
 
+fn count(total: Option<&Arc<Mutex<SearchWork>>>, work: SearchWork) {
+    if let Some(total) = total {
+        total.lock().add(work);
+    }
+}
+
 impl Part {
+    /// Counts the work of a vector search, for explanations.
+    pub(super) fn count_work(&self, work: SearchWork) {
+        count(self.work.as_ref(), work);
+    }
+
     /// Starts the span of a search in this segment.
     pub(super) fn span(&self) -> Span {
         let span = Span::child("search.segment");

@@ -1,16 +1,60 @@
 //! Binds the subqueries of a request to a schema.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use super::recall::BoundRecall;
 use crate::error::{Error, Result};
-use crate::filter::Columns;
+use crate::filter::{BoundFilter, Columns};
 use crate::lsm::indexing;
 use crate::namespace::View;
 use crate::query::order::OrderBy;
 use crate::query::request::{QueryRequest, Subquery};
+use crate::query::search::Translation;
+use crate::query::search::typos::Correction;
 use crate::query::{self, BoundQuery, BoundRank, BoundTotals};
 use crate::types::{NamespaceSchema, limits};
+
+/// A subquery with its search box and facets, bound to the schema of a view.
+pub(super) struct BoundAsk<'a> {
+    /// The subquery after its search box was applied.
+    pub(super) plain: Cow<'a, Subquery>,
+    pub(super) bound: BoundSubquery,
+    pub(super) translation: Option<Box<Translation>>,
+    /// The aggregations behind the facets.
+    pub(super) facets: Vec<Arc<BoundTotals>>,
+}
+
+impl<'a> BoundAsk<'a> {
+    /// Binds a subquery, with `corrections` for the words of its search box. Errors: `InvalidRequest`.
+    pub(super) fn of(
+        ask: &'a Subquery,
+        schema: &NamespaceSchema,
+        corrections: &[Correction],
+    ) -> Result<Self> {
+        let (search, facets) = match ask {
+            Subquery::Search(query) => (query.search.as_ref(), query.facets.as_ref()),
+            _ => (None, None),
+        };
+        let translation = search
+            .map(|search| search.translate(schema, corrections).map(Box::new))
+            .transpose()?;
+        let plain = match &translation {
+            Some(translation) => Cow::Owned(translation.apply(ask.base())),
+            None => Cow::Borrowed(ask.base()),
+        };
+        let bound = BoundSubquery::of(&plain, schema)?;
+        let facets = facets
+            .map(|facets| query::facets::bind(facets, &plain, schema))
+            .transpose()?;
+        Ok(Self {
+            bound,
+            facets: facets.unwrap_or_default(),
+            plain,
+            translation,
+        })
+    }
+}
 
 /// A subquery bound to the schema of a view.
 pub(super) enum BoundSubquery {
@@ -25,6 +69,7 @@ impl BoundSubquery {
             Subquery::Rows(query) => Self::Rows(Arc::new(query::bind(query, schema)?)),
             Subquery::Totals(asked) => Self::Totals(Arc::new(BoundTotals::bind(asked, schema)?)),
             Subquery::Recall(asked) => Self::Recall(Arc::new(BoundRecall::bind(asked, schema)?)),
+            Subquery::Search(_) => return Err(Error::internal("a search box was not applied")),
         })
     }
 
@@ -58,6 +103,15 @@ impl BoundSubquery {
         needed
     }
 
+    /// The filter that selects rows; a recall measurement has its own searches.
+    pub(super) fn filter(&self) -> Option<&BoundFilter> {
+        match self {
+            Self::Rows(query) => query.filter.as_ref(),
+            Self::Totals(totals) => totals.filter.as_ref(),
+            Self::Recall(_) => None,
+        }
+    }
+
     /// The metric label for this kind of subquery.
     pub(super) fn kind(&self) -> &'static str {
         match self {
@@ -77,7 +131,7 @@ impl BoundSubquery {
 /// Checks that each subquery may scan the segments that lack an index it needs.
 ///
 /// Errors: `Unavailable` with code `index_building`, for the first that may not.
-pub(super) fn permit(bound: &[BoundSubquery], view: &View) -> Result<()> {
+pub(super) fn permit(asks: &[BoundAsk<'_>], view: &View) -> Result<()> {
     if !view.lacks_index() {
         return Ok(());
     }
@@ -85,17 +139,22 @@ pub(super) fn permit(bound: &[BoundSubquery], view: &View) -> Result<()> {
         let needed = bound.indexed_attributes();
         indexing::permit(&view.state, &view.schema, &needed.attrs, &needed.texts)
     };
-    bound.iter().try_for_each(permit)
+    asks.iter().try_for_each(|ask| {
+        permit(&ask.bound)?;
+        ask.facets
+            .iter()
+            .try_for_each(|facet| permit(&BoundSubquery::Totals(Arc::clone(facet))))
+    })
 }
 
 /// Binds all subqueries of a request.
 ///
 /// Errors: `InvalidRequest` for no or too many subqueries, for more patterns in total than one filter may have, and for any
 /// invalid subquery.
-pub(super) fn bind_all(
-    request: &QueryRequest,
+pub(super) fn bind_all<'a>(
+    request: &'a QueryRequest,
     schema: &NamespaceSchema,
-) -> Result<Vec<BoundSubquery>> {
+) -> Result<Vec<BoundAsk<'a>>> {
     let within = |what: &str, least: usize, most: usize, found: usize| match found {
         found if (least..=most).contains(&found) => Ok(()),
         _ => Err(Error::invalid(format!(
@@ -114,7 +173,7 @@ pub(super) fn bind_all(
         if !request
             .asks
             .iter()
-            .all(|ask| matches!(ask, Subquery::Rows(_)))
+            .all(|ask| matches!(ask.base(), Subquery::Rows(_)))
         {
             return Err(Error::invalid(
                 "`rerank_by`: `aggregate_by` returns no rows",
@@ -127,7 +186,7 @@ pub(super) fn bind_all(
         ));
     }
     let bound = request.asks.iter().enumerate().map(|(at, ask)| {
-        let bound = BoundSubquery::of(ask, schema);
+        let bound = BoundAsk::of(ask, schema, &[]);
         bound.map_err(|error| match request.asks.len() {
             1 => error,
             _ => error.within(&format!("queries[{at}]")),
@@ -173,7 +232,8 @@ mod tests {
         schema.add("u", kind, true).expect("legal");
         let most = QueryRequest::from(computing(&[256; 4]));
         assert_eq!(bind_all(&most, &schema).expect("binds").len(), 1);
-        let found = bind_all(&QueryRequest::from(computing(&[205; 5])), &schema);
+        let too_many = QueryRequest::from(computing(&[205; 5]));
+        let found = bind_all(&too_many, &schema);
         let error = found.err().expect("refused");
         let expected = "clauses of scores in one request: expected 0 to 1024, found 1025";
         assert!(error.message().contains(expected), "{error}");

@@ -8,15 +8,15 @@ use super::segment::sparse;
 use super::source::{Part, Source};
 use super::tail::visible;
 use crate::error::{Error, Result};
-use crate::namespace::{Namespace, View, of_segment};
+use crate::namespace::{Namespace, View, Visibility, of_segment};
 use crate::rows::RowSum;
 use crate::segment::SegmentBatch;
 use crate::types::AttrId;
 
-/// Reads and checksums all documents visible in a view. Errors: from the readers. Cancel safe.
+/// Reads and checksums all documents of a view, hidden ones included. Errors: from the readers. Cancel safe.
 pub(crate) async fn row_sum(namespace: &Arc<Namespace>, view: &View) -> Result<RowSum> {
     let live = namespace.live_rows(view).await?;
-    let source = Source::new(view, live, &namespace.shared);
+    let source = Source::new(view, Visibility::of(live), &namespace.shared);
     let attributes = view.schema.attributes.values();
     let mut attrs: Vec<AttrId> = attributes.map(|attribute| attribute.id).collect();
     attrs.sort_unstable();

@@ -12,7 +12,8 @@ use crate::lsm::{Chunk, TailView};
 use crate::query::bind::{BoundQuery, BoundRank};
 use crate::query::order::{BoundOrder, OrderTop, cut};
 use crate::rows;
-use crate::types::{AttrId, DistanceMetric, DocId, WalSeq};
+use crate::types::{AttrId, DistanceMetric, DocId};
+use crate::vector::ivf::SearchWork;
 use crate::vector::{PreparedQuery, TopK};
 
 /// Minimum rows per thread that justify splitting a scan.
@@ -110,7 +111,7 @@ fn scan_part(source: &Source, query: &BoundQuery, part: std::ops::Range<usize>) 
             for chunk in part {
                 let candidate = &chunks[chunk];
                 let mask = visible(candidate, source, query.filter.as_ref())?;
-                scan.chunk(chunk, candidate, &mask)?;
+                scan.chunk(source, chunk, candidate, &mask)?;
             }
             Ok(TailTop::Nearest(scan.best))
         }
@@ -154,7 +155,7 @@ pub(super) fn visible(
     source: &Source,
     filter: Option<&BoundFilter>,
 ) -> Result<RowMask> {
-    let mut mask = live(chunk, source.tail.seq);
+    let mut mask = live(chunk, source);
     if let Some(filter) = filter {
         mask.and(&filter::eval(
             filter,
@@ -164,12 +165,17 @@ pub(super) fn visible(
     Ok(mask)
 }
 
-/// The rows of a chunk that a view at `seq` sees.
-pub(super) fn live(chunk: &Chunk, seq: WalSeq) -> RowMask {
-    if chunk.is_all_visible(seq) {
-        return RowMask::all(chunk.len());
+/// The visible rows of a chunk.
+pub(super) fn live(chunk: &Chunk, source: &Source) -> RowMask {
+    let seq = source.tail.seq;
+    let mut mask = match chunk.is_all_visible(seq) {
+        true => RowMask::all(chunk.len()),
+        false => RowMask::from_fn(chunk.len(), |row| chunk.is_visible(row, seq)),
+    };
+    for cutoff in source.cutoffs.iter() {
+        rows::due(chunk.rows(), cutoff).for_each(|row| mask.set(row, false));
     }
-    RowMask::from_fn(chunk.len(), |row| chunk.is_visible(row, seq))
+    mask
 }
 
 /// Exact nearest rows.
@@ -193,8 +199,15 @@ impl VectorScan {
         }
     }
 
-    fn chunk(&mut self, position: usize, chunk: &Chunk, mask: &RowMask) -> Result<()> {
+    fn chunk(
+        &mut self,
+        source: &Source,
+        position: usize,
+        chunk: &Chunk,
+        mask: &RowMask,
+    ) -> Result<()> {
         let matches = mask.count();
+        source.count_work(SearchWork::exact(matches));
         if matches == 0 {
             return Ok(());
         }

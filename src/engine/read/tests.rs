@@ -25,6 +25,7 @@ use crate::store::count::CountingLayer;
 use crate::store::object::ObjectBucket;
 use crate::types::document::RawValue;
 use crate::types::filter::{CompareOp, Filter};
+use crate::types::system::Cutoffs;
 use crate::types::{
     AttrId, AttributeType, DistanceMetric, DocId, IdKind, NamespaceSchema, ScalarType, Value,
     VectorElement, WalSeq,
@@ -230,7 +231,8 @@ impl World {
             warmup: Arc::default(),
             texts: None,
             scan_bytes: u64::MAX,
-            explains: false,
+            work: None,
+            cutoffs: Cutoffs::default(),
         };
         Self {
             bucket,
@@ -271,7 +273,8 @@ impl World {
             warmup: Arc::default(),
             texts: None,
             scan_bytes: u64::MAX,
-            explains: false,
+            work: None,
+            cutoffs: Cutoffs::default(),
         }
     }
 

@@ -15,7 +15,7 @@ use super::tail;
 use crate::error::{Error, Result};
 use crate::filter::RowMask;
 use crate::index::{Corpus, Postings, Scorer, TextInMemory};
-use crate::lsm::{Chunk, TailView};
+use crate::lsm::Chunk;
 use crate::namespace::{SEGMENTS_AT_ONCE, of_segment};
 use crate::query::compute::BoundCompute;
 use crate::query::reply::ComputedValue;
@@ -23,7 +23,7 @@ use crate::query::score::{BoundScore, TextClause};
 use crate::rows;
 use crate::segment::TextQuery;
 use crate::text::{self, Analyzer, HighlightTerms};
-use crate::types::{AttrId, Value};
+use crate::types::{Analysis, AttrId, Value};
 
 /// The scoring state of all text clauses of a query.
 #[derive(Debug)]
@@ -35,6 +35,8 @@ pub(super) struct Clause {
     text: Arc<TextClause>,
     pub(super) column: AttrId,
     pub(super) scorer: Scorer,
+    /// The statistics of the visible rows.
+    pub(super) corpus: Corpus,
     chunks: Vec<Postings>,
     segments: Vec<Postings>,
     /// The highest k-th score of any part so far, as `f64` bits. Rows that score less cannot be in the result.
@@ -177,7 +179,8 @@ impl Texts {
 }
 
 impl Clause {
-    async fn open(source: Source, text: Arc<TextClause>) -> Result<Self> {
+    /// Loads the posting lists of a clause from all parts. Errors: from the readers, naming the segment. Cancel safe.
+    pub(super) async fn open(source: Source, text: Arc<TextClause>) -> Result<Self> {
         let parts = source.parts().into_iter();
         let segments: Vec<_> = parts
             .map(|part| of_segment_part(part, Arc::clone(&text)))
@@ -200,12 +203,37 @@ impl Clause {
                 column: text.column,
                 scorer: Scorer::new(&text.settings, &text.times, &corpus),
                 text,
+                corpus,
                 chunks,
                 segments,
                 floor: AtomicU64::new(0),
             })
         };
         source.compute.run_sized(n_bytes, gather).await?
+    }
+
+    /// Whether a visible row matches the clause. Errors: `Corrupted`.
+    pub(super) fn has_match(&self, source: &Source) -> Result<bool> {
+        let in_tail = source
+            .tail
+            .chunks
+            .iter()
+            .map(|chunk| Arc::new(tail::live(chunk, source)));
+        let parts = self
+            .segments
+            .iter()
+            .chain(&self.chunks)
+            .zip(source.live.iter().cloned().chain(in_tail));
+        for (postings, live) in parts.filter(|(postings, _)| postings.has_text()) {
+            if postings
+                .matching(false)?
+                .iter()
+                .any(|row| live.contains(row))
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// The highest k-th score of any part so far.
@@ -251,8 +279,8 @@ async fn of_tail(source: Source, text: Arc<TextClause>) -> Result<(Vec<Postings>
     let parts = tail::split(&source.tail, source.compute.n_threads());
     let n_bytes = source.tail.memory_bytes / parts.len().max(1) as u64;
     let jobs = parts.into_iter().map(|part| {
-        let (tail, text) = (source.tail.clone(), Arc::clone(&text));
-        let look = move || of_chunks(&tail, part, &text);
+        let (scanned, text) = (source.clone(), Arc::clone(&text));
+        let look = move || of_chunks(&scanned, part, &text);
         source.compute.run_sized(n_bytes, look)
     });
     let (mut all, mut corpus) = (Vec::new(), Corpus::default());
@@ -265,30 +293,31 @@ async fn of_tail(source: Source, text: Arc<TextClause>) -> Result<(Vec<Postings>
 }
 
 fn of_chunks(
-    tail: &TailView,
+    source: &Source,
     part: Range<usize>,
     text: &TextClause,
 ) -> Result<(Vec<Postings>, Corpus)> {
     let (mut found, mut corpus) = (Vec::with_capacity(part.len()), Corpus::default());
-    for chunk in tail.chunks.get(part).unwrap_or_default() {
-        let postings = of_chunk(chunk, text)?;
-        corpus.add(&postings.count(&tail::live(chunk, tail.seq))?);
+    for chunk in source.tail.chunks.get(part).unwrap_or_default() {
+        let index = index_of_chunk(chunk, text.attr, text.settings.analysis)?;
+        let postings = index.postings(&text.tokens, text.prefix.as_deref())?;
+        corpus.add(&postings.count(&tail::live(chunk, source))?);
         found.push(postings);
     }
     Ok((found, corpus))
 }
 
-/// The posting lists of a chunk, from an index that is built on first use and dropped with the chunk.
-fn of_chunk(chunk: &Chunk, clause: &TextClause) -> Result<Postings> {
-    let analysis = clause.settings.analysis;
-    let made = chunk.derived((clause.attr, analysis), || {
+/// The text index of a chunk, which is built on first use and dropped with the chunk.
+pub(super) fn index_of_chunk(
+    chunk: &Chunk,
+    attr: AttrId,
+    analysis: Analysis,
+) -> Result<Arc<TextInMemory>> {
+    chunk.derived((attr, analysis), || {
         let mut analyzer = Analyzer::new(&analysis);
         let rows = std::slice::from_ref(chunk.rows());
-        let made = TextInMemory::of(rows, clause.attr, |text, each| {
-            analyzer.each_token(text, each)
-        })?;
+        let made = TextInMemory::of(rows, attr, |text, each| analyzer.each_token(text, each))?;
         let bytes = made.memory_bytes();
         Ok((made, bytes))
-    })?;
-    made.postings(&clause.tokens, clause.prefix.as_deref())
+    })
 }

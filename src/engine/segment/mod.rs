@@ -6,9 +6,11 @@
 mod clusters;
 mod columns;
 mod ids;
+mod presence;
 mod reader;
 mod resident;
 mod resident_vectors;
+mod schedule;
 mod select;
 mod text;
 mod vectors;
@@ -17,12 +19,13 @@ mod warm;
 pub use clusters::ClusterCodes;
 pub use columns::{BatchRows, SegmentBatch};
 pub use ids::is_id_leaf;
+pub use presence::CachedSegment;
 pub use reader::{SegmentReader, missing};
 pub use resident::{Codes, ResidentCodes, ResidentIds};
 pub use resident_vectors::ResidentVectors;
 pub use select::FilterResult;
 pub use text::{TextQuery, is_indexed_token_leaf};
-pub use vectors::{RowVectors, VectorPiece};
+pub use vectors::{RowVectors, VECTOR_WINDOW_BYTES, VectorPiece};
 pub use warm::SegmentFile;
 
 #[cfg(test)]

@@ -238,6 +238,10 @@ impl SegmentReader {
         &self.0.shortcuts
     }
 
+    pub(super) fn bucket(&self) -> &dyn Bucket {
+        &*self.0.bucket
+    }
+
     pub(crate) fn cache(&self) -> &Arc<BlockCache> {
         &self.0.cache
     }

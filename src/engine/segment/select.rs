@@ -102,6 +102,11 @@ impl SegmentReader {
         Ok(selected)
     }
 
+    /// Whether the result of [`Self::select`] is cached.
+    pub fn has_selected(&self, filter: &BoundFilter) -> bool {
+        filter.parts() <= KEPT_PARTS_MAX && self.cache().holds_selected(&self.key_of(filter))
+    }
+
     /// The cache key of a filter on this segment. Keys can collide, so entries store their filter.
     fn key_of(&self, filter: &BoundFilter) -> String {
         let mut hash = Hash(Xxh3::new());

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use arrow_array::RecordBatch;
 use bytes::Bytes;
-use futures::stream::TryStreamExt;
+use futures::stream::{self, StreamExt, TryStreamExt};
 
 use super::reader::SegmentReader;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::filter::{BoundFilter, RowMask};
 use crate::format::segment::Footer;
 use crate::index::{Postings, TextInMemory};
@@ -18,7 +18,9 @@ use crate::text::Analyzer;
 use crate::types::{Analysis, AttrId};
 
 /// Maximum leaves looked up, as each needs a bitmap. Larger filters are evaluated row by row.
-const LEAVES_MAX: usize = 16;
+const LEAVES_MAX: usize = 64;
+/// Leaves whose postings are loaded concurrently.
+const LEAVES_AT_ONCE: usize = 8;
 
 /// The terms to look up in a text attribute.
 #[derive(Debug, Clone, Copy)]
@@ -123,10 +125,40 @@ impl SegmentReader {
 
     /// Like `postings`, using only the documents. Errors: as `columns`. Cancel safe.
     pub async fn postings_of_documents(&self, query: TextQuery<'_>) -> Result<Postings> {
-        let (attr, analysis) = (query.attr, *query.analysis);
+        self.text_of_documents(query.attr, *query.analysis)
+            .await?
+            .postings(query.tokens, query.prefix)
+    }
+
+    /// Lists the terms of a text attribute that start with `prefix` and pass `keep`. Errors: as `postings`. Cancel safe.
+    pub async fn terms(
+        &self,
+        attr: AttrId,
+        prefix: String,
+        keep: impl Fn(&str) -> bool + Send + 'static,
+    ) -> Result<Vec<Box<str>>> {
+        let opened = self.opened().await?;
+        let Some(index) = opened.footer.text(attr).cloned() else {
+            return Ok(Vec::new());
+        };
+        let ranges = index.blocks(&[], Some(&prefix));
+        let read = self.index_pieces(&opened, &ranges, Admission::Keep).await?;
+        let blocks: Vec<(Range<u64>, Bytes)> = ranges.into_iter().zip(read).collect();
+        let terms = self
+            .run(move || index.terms(&prefix, &blocks, keep))
+            .await?;
+        terms.map_err(|error| self.of_index(error))
+    }
+
+    /// Builds a text index from the documents, and caches it. Errors: as `columns`. Cancel safe.
+    pub async fn text_of_documents(
+        &self,
+        attr: AttrId,
+        analysis: Analysis,
+    ) -> Result<Arc<TextInMemory>> {
         let documents = &self.segment().parquet.path;
         let key: Arc<str> = format!("{documents}#{}/{analysis:?}", attr.0).into();
-        let made = match self.cache().decoded::<TextInMemory>(&key) {
+        Ok(match self.cache().decoded::<TextInMemory>(&key) {
             Some(made) => made,
             None => {
                 let attrs = [attr];
@@ -144,8 +176,7 @@ impl SegmentReader {
                 self.cache().keep_decoded(&key, Arc::clone(&made), n_bytes);
                 made
             }
-        };
-        made.postings(query.tokens, query.prefix)
+        })
     }
 
     /// Returns each indexed token leaf with its matching rows. Errors: as `postings`. Cancel safe.
@@ -154,28 +185,35 @@ impl SegmentReader {
         footer: &Footer,
         filter: &BoundFilter,
     ) -> Result<Vec<(BoundFilter, RowMask)>> {
-        let mut found = Vec::new();
-        for leaf in leaves(self.segment(), filter) {
-            let BoundFilter::Tokens { attr, test } = &leaf else {
-                continue;
-            };
-            let tokens = test.asked.counts().into_iter().map(|(token, _)| token);
-            let query = TextQuery {
-                attr: *attr,
-                analysis: &test.analysis,
-                tokens: &tokens.collect(),
-                prefix: test.asked.prefix.as_ref().map(|(_, prefix)| &**prefix),
-            };
-            let postings = self.postings(query).await?;
-            let each = test.requires_all();
-            let n_rows = footer.rows() as usize;
-            let matching = move || match postings.has_text() {
-                true => postings.matching(each),
-                false => Ok(RowMask::none(n_rows)),
-            };
-            let rows = self.run(matching).await?;
-            found.push((leaf.clone(), rows.map_err(|error| self.of_index(error))?));
-        }
-        Ok(found)
+        let n_rows = footer.rows() as usize;
+        let lookups = leaves(self.segment(), filter)
+            .into_iter()
+            .map(|leaf| async move {
+                let BoundFilter::Tokens { attr, test } = &leaf else {
+                    return Err(Error::internal("a token leaf has no tokens"));
+                };
+                let tokens = test.asked.counts().into_iter().map(|(token, _)| token);
+                let query = TextQuery {
+                    attr: *attr,
+                    analysis: &test.analysis,
+                    tokens: &tokens.collect(),
+                    prefix: test.asked.prefix.as_ref().map(|(_, prefix)| &**prefix),
+                };
+                let postings = self.postings(query).await?;
+                let each = test.requires_all();
+                let matching = move || match postings.has_text() {
+                    true => postings.matching(each),
+                    false => Ok(RowMask::none(n_rows)),
+                };
+                let rows = self
+                    .run(matching)
+                    .await?
+                    .map_err(|error| self.of_index(error))?;
+                Ok((leaf, rows))
+            });
+        stream::iter(lookups.collect::<Vec<_>>())
+            .buffered(LEAVES_AT_ONCE)
+            .try_collect()
+            .await
     }
 }

@@ -16,7 +16,7 @@ use crate::store::cache::{Admission, Purpose};
 use crate::types::{AttrId, VectorElement};
 
 /// Target size of a window, exceeded by at most one page.
-const WINDOW_BYTES: u64 = 2 << 20;
+pub const VECTOR_WINDOW_BYTES: u64 = 2 << 20;
 /// Windows in flight: 8 MiB in total.
 const WINDOWS_AT_ONCE: usize = 4;
 
@@ -243,7 +243,7 @@ impl SegmentReader {
 /// Groups the non-empty pages that contain a wanted row into windows.
 fn windows(pages: &VectorPages, wanted: &RowMask) -> Vec<Vec<VectorPage>> {
     let mut windows: Vec<Vec<VectorPage>> = Vec::new();
-    let mut n_bytes = WINDOW_BYTES;
+    let mut n_bytes = VECTOR_WINDOW_BYTES;
     let mut rows = wanted.iter().peekable();
     for page in pages.pages() {
         let end = page.rows.end as usize;
@@ -254,7 +254,7 @@ fn windows(pages: &VectorPages, wanted: &RowMask) -> Vec<Vec<VectorPage>> {
         if !hit || page.values.is_empty() {
             continue;
         }
-        if n_bytes >= WINDOW_BYTES {
+        if n_bytes >= VECTOR_WINDOW_BYTES {
             windows.push(Vec::new());
             n_bytes = 0;
         }

@@ -21,7 +21,11 @@ pub(super) async fn write_with_casts(
         return Err(refused);
     };
     let batch = &request.batch;
-    if batch.is_upserting() || batch.is_patching() || batch.is_deleting() {
+    if batch.is_upserting()
+        || batch.is_patching()
+        || batch.is_deleting()
+        || batch.operations.is_some()
+    {
         return Err(Error::invalid(format!(
             "attribute `{name}`: casting lists to vectors needs a request with a `schema` alone: send that first, then the documents"
         )));
@@ -33,6 +37,7 @@ pub(super) async fn write_with_casts(
     };
     let casting = WriteBatch {
         casts_lists: true,
+        is_derived: true,
         patch_by_filter: Some(every_document),
         ..WriteBatch::clone(batch)
     };

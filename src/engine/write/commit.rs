@@ -43,7 +43,11 @@ pub(super) async fn commit_group(
             }
         };
         let asked: usize = requests.iter().map(|request| request.batch.bytes).sum();
-        let is_small = asked.saturating_add(gathered.bytes) < POOL_FROM_BYTES;
+        let matched = gathered
+            .matched
+            .as_ref()
+            .map_or(0, |matched| size_of_val(&matched.deletes[..]));
+        let is_small = asked.saturating_add(gathered.bytes + matched) < POOL_FROM_BYTES;
         let requests = Arc::clone(requests);
         let work =
             move |log: &Log| group::evaluate(&log.state, &log.tail, gathered, &requests, batch);
@@ -55,8 +59,13 @@ pub(super) async fn commit_group(
             dispositions,
             commit,
         } = group?;
-        // A rejection may be based on a state that another node has superseded.
-        let doubtful = |disposition: &Disposition| matches!(disposition, Disposition::Refused(_));
+        // An outcome without a commit may be based on a state that another node has superseded.
+        let doubtful = |disposition: &Disposition| {
+            matches!(
+                disposition,
+                Disposition::Refused(_) | Disposition::Unchanged(_)
+            )
+        };
         if !caught_up && dispositions.iter().any(doubtful) {
             guard.catch_up().await?;
             caught_up = true;

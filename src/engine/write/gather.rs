@@ -6,6 +6,7 @@ use std::sync::Arc;
 use arrow_array::RecordBatch;
 
 use super::bind::{self, BoundWrite};
+use super::purge;
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::filter::Columns;
 use crate::lsm::{Segment, TailLookup, indexing};
@@ -14,7 +15,9 @@ use crate::namespace::{Log, Namespace, View, WriteLimits, WriteRequest};
 use crate::read;
 use crate::rows::{self, raw};
 use crate::types::document::{RawValue, WriteBatch};
-use crate::types::{AttrId, DocId, IdKind};
+use crate::types::operation::OperationKind;
+use crate::types::system::Cutoffs;
+use crate::types::{AttrId, DocId, IdKind, Timestamp};
 
 /// Limits on the documents read at a time, in ids and in estimated bytes. They bound memory.
 const IDS_AT_ONCE: usize = 1_024;
@@ -38,6 +41,10 @@ pub(super) struct GroupInputs {
     pub(super) bytes: usize,
     /// The memory budget for documents, bytes.
     pub(super) most_bytes: u64,
+    /// The time at which the group is evaluated.
+    pub(super) now: Timestamp,
+    /// The newest format level that this node may write.
+    pub(super) format_level: u16,
 }
 
 /// The ids that a request's filters match, ascending.
@@ -83,6 +90,8 @@ pub(super) async fn gather(
 ) -> Result<GroupInputs> {
     let mut gathered = GroupInputs {
         most_bytes: namespace.shared.options.write_limits.stored_bytes,
+        now: namespace.shared.clock.now(),
+        format_level: namespace.shared.options.format_level,
         ..GroupInputs::default()
     };
     let view = namespace.view();
@@ -120,7 +129,7 @@ async fn add_matched(
     batch: &WriteBatch,
 ) -> Result<()> {
     // A request that fails to bind is rejected during evaluation.
-    let Ok(bound) = bind::bind(&log.state.schema, batch) else {
+    let Ok(bound) = bind::bind(&log.state.schema, batch, gathered.now) else {
         return Ok(());
     };
     if let Err(refused) = permit(view, &bound) {
@@ -131,7 +140,8 @@ async fn add_matched(
         gathered.bound = Some(bound);
         return Ok(());
     }
-    let (matched, documents) = match_filters(namespace, log, view, batch, &bound).await?;
+    let cutoffs = Cutoffs::at(&view.schema, gathered.now);
+    let (matched, documents) = match_filters(namespace, log, view, batch, &bound, cutoffs).await?;
     gathered.matched = Some(matched);
     #[expect(clippy::disallowed_methods, reason = "a sum is the same in any order")]
     let bytes: u64 = documents.values().map(|one| rows::row_bytes(one, 0)).sum();
@@ -147,15 +157,24 @@ async fn match_filters(
     view: &View,
     batch: &WriteBatch,
     bound: &BoundWrite,
+    cutoffs: Cutoffs,
 ) -> Result<(FilterMatches, Documents)> {
     let mut matched = FilterMatches::default();
     let mut documents = Documents::default();
     let limits = namespace.shared.options.write_limits;
     let mut room = limits.stored_bytes;
+    if let Some(cutoff) = batch.purge.and_then(|purge| purge.cutoff(&view.schema)) {
+        (matched.deletes, matched.remaining) = purge::due_ids(namespace, log, view, cutoff).await?;
+    }
     if let (Some(filter), Some(delete)) = (&bound.delete_filter, &batch.delete_by_filter) {
         let most = limits.delete_by_filter_rows;
+        // A soft-deleted match must not survive to be restored.
+        let cutoffs = Cutoffs {
+            soft_deleted: None,
+            ..cutoffs
+        };
         let (mut ids, more) =
-            read::matching_ids(namespace, view, filter, most, maintain::on_read).await?;
+            read::matching_ids(namespace, view, filter, cutoffs, most, maintain::on_read).await?;
         let fit = ids.iter().take_while(|id| take(&mut room, id_bytes(id)));
         let n_fit = fit.count();
         let over = ExceededLimit::of(more, n_fit < ids.len());
@@ -170,10 +189,15 @@ async fn match_filters(
     }
     if let (Some((filter, patch)), Some(asked)) = (&bound.patch_filter, &batch.patch_by_filter) {
         let most = limits.patch_by_filter_rows;
+        let cutoffs = if batch.is_derived {
+            Cutoffs::default()
+        } else {
+            cutoffs
+        };
         // Over-fetch: the ids just deleted no longer count and may be the smallest.
         let wanted = most.saturating_add(matched.deletes.len());
         let (mut ids, mut more) =
-            read::matching_ids(namespace, view, filter, wanted, maintain::on_read).await?;
+            read::matching_ids(namespace, view, filter, cutoffs, wanted, maintain::on_read).await?;
         ids.retain(|id| matched.deletes.binary_search(id).is_err());
         more |= ids.len() > most;
         ids.truncate(most);
@@ -288,7 +312,7 @@ fn wanted<'a>(
     let mut wanted = BTreeSet::new();
     for id in requests.iter().flat_map(|request| ids_of(&request.batch)) {
         // An invalid id is rejected during evaluation.
-        if let Ok(id) = raw::doc_id(kind, id)
+        if let Ok(id) = raw::lenient_id(kind, id)
             && matches!(log.tail.get(&id)?, TailLookup::Unknown)
         {
             wanted.insert(id);
@@ -345,7 +369,23 @@ impl ExceededLimit {
 }
 
 fn patched_ids(batch: &WriteBatch) -> Vec<&RawValue> {
-    batch.patches.iter().map(|patch| &patch.id).collect()
+    let kinds = &[
+        OperationKind::Patch,
+        OperationKind::SoftDelete,
+        OperationKind::Restore,
+    ];
+    let patches = batch.patches.iter().map(|patch| &patch.id);
+    patches.chain(operation_ids(batch, kinds)).collect()
+}
+
+fn operation_ids<'a>(
+    batch: &'a WriteBatch,
+    kinds: &'static [OperationKind],
+) -> impl Iterator<Item = &'a RawValue> {
+    let operations = batch.operations.iter().flatten();
+    operations
+        .filter(|operation| kinds.contains(&operation.kind))
+        .map(|operation| &operation.document.id)
 }
 
 /// The ids whose documents conditions read. Patches are excluded, as they read whole documents.
@@ -354,7 +394,10 @@ fn condition_ids(batch: &WriteBatch) -> Vec<&RawValue> {
     let upserts = upserts.filter(|_| batch.upsert_condition.is_some());
     let deletes = batch.deletes.iter();
     let deletes = deletes.filter(|_| batch.delete_condition.is_some());
-    upserts.chain(deletes).collect()
+    upserts
+        .chain(deletes)
+        .chain(operation_ids(batch, &[OperationKind::Delete]))
+        .collect()
 }
 
 /// Attributes that conditions may read: those enabled for filters, patterns or full-text search, or that a request in the group

@@ -7,15 +7,17 @@ use arrow_array::RecordBatch;
 use super::authors::Authors;
 use super::bind::{self, BoundWrite};
 use super::gather::{DocumentLookup, GroupInputs};
+use super::operations;
 use super::stage::{Changes, NewestVersion, Stage};
-use crate::error::{Code, Error, ErrorKind, Result};
+use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::format::Effects;
 use crate::format::wal::Body;
 use crate::lsm::entry::{Id16, KeyedRequest, WriteEntry};
 use crate::lsm::{Entry, State, Tail, TailLookup};
 use crate::namespace::WriteRequest;
 use crate::rows;
-use crate::types::document::WriteOutcome;
+use crate::types::document::{WriteBatch, WriteOutcome};
+use crate::types::system::Cutoffs;
 use crate::types::{DocId, NamespaceSchema, RowMap, WalSeq, limits};
 
 /// The disposition of one request.
@@ -23,6 +25,8 @@ use crate::types::{DocId, NamespaceSchema, RowMap, WalSeq, limits};
 pub(super) enum Disposition {
     /// Included in the entry; `seq` is filled in after the commit.
     Applies(WriteOutcome),
+    /// Evaluated, with nothing to commit.
+    Unchanged(WriteOutcome),
     /// A replay of a committed request, with the original outcome.
     Repeats(WriteOutcome),
     /// A replay of an earlier request in this group.
@@ -124,18 +128,50 @@ impl<'a> Draft<'a> {
         if self.state.settings().read_only {
             return Disposition::Refused(read_only());
         }
-        let bound = match self.bound.take_if(|_| position == 0) {
-            Some(bound) => Ok(bound),
-            None => bind::bind(&self.schema, &request.batch),
+        let evaluated = match request.batch.operations {
+            Some(_) => self.add_operations(position, &request.batch),
+            None => self.add_batch(position, &request.batch),
         };
-        let outcome = bound.and_then(|bound| self.take(position, request, bound));
-        match outcome {
-            Ok(outcome) => {
-                self.remember(position, request, &outcome);
-                Disposition::Applies(outcome)
-            }
-            Err(error) => Disposition::Refused(error),
+        if let Ok(Disposition::Applies(outcome)) = &evaluated {
+            self.remember(position, request, outcome);
         }
+        evaluated.unwrap_or_else(Disposition::Refused)
+    }
+
+    fn add_batch(&mut self, position: usize, batch: &WriteBatch) -> Result<Disposition> {
+        let bound = match self.bound.take_if(|_| position == 0) {
+            Some(bound) => bound,
+            None => bind::bind(&self.schema, batch, self.gathered.now)?,
+        };
+        let outcome = self.take(position, batch, bound)?;
+        Ok(
+            match batch.purge.is_some() && outcome.rows_deleted == Some(0) {
+                true => self.unchanged(outcome),
+                false => Disposition::Applies(outcome),
+            },
+        )
+    }
+
+    fn add_operations(&mut self, position: usize, batch: &WriteBatch) -> Result<Disposition> {
+        let now = self.gathered.now;
+        let net = operations::fold(&self.schema, batch, now, |id| self.current(id))?;
+        let Some(schema) = net.schema() else {
+            return Ok(self.unchanged(net.outcome));
+        };
+        let mut bound = bind::bind(schema, &net.batch, now)?;
+        bound.schema_changed = bound.schema != *self.schema;
+        let bytes_written = self.take(position, &net.batch, bound)?.bytes_written;
+        Ok(Disposition::Applies(WriteOutcome {
+            bytes_written,
+            ..net.outcome
+        }))
+    }
+
+    fn unchanged(&self, outcome: WriteOutcome) -> Disposition {
+        Disposition::Unchanged(WriteOutcome {
+            seq: self.state.seq,
+            ..outcome
+        })
     }
 
     /// The first outcome of a request with the same `Idempotency-Key`, in the log or in this group.
@@ -184,11 +220,14 @@ impl<'a> Draft<'a> {
     fn take(
         &mut self,
         position: usize,
-        request: &WriteRequest,
+        batch: &WriteBatch,
         bound: BoundWrite,
     ) -> Result<WriteOutcome> {
+        if bound.schema_changed {
+            check_level(&bound.schema, self.gathered.format_level)?;
+        }
         let matched = self.gathered.matched.as_ref().filter(|_| position == 0);
-        let changes = Stage::new(self, &bound, &request.batch).run(position, matched)?;
+        let changes = Stage::new(self, &bound, batch).run(position, matched)?;
         let Changes {
             newest,
             batches,
@@ -213,17 +252,39 @@ impl<'a> Draft<'a> {
     }
 
     /// The current document of an id: from this group if it changed the id, otherwise from the state.
-    pub(super) fn current(&self, id: &DocId) -> Result<DocumentLookup> {
+    pub(super) fn current(&self, id: &DocId) -> Result<Option<RecordBatch>> {
         match self.newest.get(id) {
             Some(NewestVersion::Row { batch, row }) => {
-                rows::take_rows(&self.batches[*batch], &[*row]).map(DocumentLookup::Document)
+                rows::take_rows(&self.batches[*batch], &[*row]).map(Some)
             }
-            Some(NewestVersion::Deleted { .. }) => Ok(DocumentLookup::Missing),
-            None => Ok(match self.tail.get(id)? {
-                TailLookup::Document(document) => DocumentLookup::Document(document),
-                TailLookup::Deleted => DocumentLookup::Missing,
-                TailLookup::Unknown => self.gathered.stored(id),
-            }),
+            Some(NewestVersion::Deleted { .. }) => Ok(None),
+            None => match (self.tail.get(id)?, self.gathered.stored(id)) {
+                (TailLookup::Document(document), _)
+                | (TailLookup::Unknown, DocumentLookup::Document(document)) => Ok(Some(document)),
+                (TailLookup::Unknown, DocumentLookup::Beyond) => Err(self.too_large()),
+                _ => Ok(None),
+            },
+        }
+    }
+
+    /// The error for stored documents over the memory budget: either the request alone is too large, or others in its group used
+    /// up the budget.
+    fn too_large(&self) -> Error {
+        let most = self.gathered.most_bytes;
+        match self.n_requests {
+            1 => Error::new(
+                ErrorKind::TooLarge,
+                Code::TooLarge,
+                format!(
+                    "patches and conditions of one write may read at most {most} bytes of stored documents: send fewer"
+                ),
+            )
+            .with_fact(Fact::MostBytes(most)),
+            _ => Error::unavailable(format!(
+                "concurrent writes exhausted the memory budget for stored documents: {most} bytes"
+            ))
+            .with_fact(Fact::MostBytes(most))
+            .with_retry_after_ms(100),
         }
     }
 
@@ -232,9 +293,9 @@ impl<'a> Draft<'a> {
         &self.schema
     }
 
-    /// The memory budget for stored documents, bytes.
-    pub(super) fn most_bytes(&self) -> u64 {
-        self.gathered.most_bytes
+    /// The predicates that hide documents from this group.
+    pub(super) fn cutoffs(&self) -> Cutoffs {
+        Cutoffs::at(&self.schema, self.gathered.now)
     }
 
     /// The number of row batches produced so far.
@@ -299,6 +360,17 @@ impl<'a> Draft<'a> {
     }
 }
 
+/// Checks that a node limited to `format_level` may commit a schema.
+pub(crate) fn check_level(schema: &NamespaceSchema, format_level: u16) -> Result<()> {
+    match schema.level() {
+        needed if needed > format_level.max(1) => Err(Error::invalid(format!(
+            "expiry, soft deletes and objects need `wal.format_level` {needed}, found {format_level}: raise it once all \
+             servers on this store are upgraded"
+        ))),
+        _ => Ok(()),
+    }
+}
+
 fn read_only() -> Error {
     Error::new(
         ErrorKind::InvalidRequest,
@@ -327,9 +399,10 @@ pub(super) fn outcomes(dispositions: Vec<Disposition>, seq: WalSeq) -> Vec<Resul
                 seq,
                 ..outcome.clone()
             }),
-            Disposition::Repeats(_) | Disposition::RepeatsInGroup(_) | Disposition::Refused(_) => {
-                None
-            }
+            Disposition::Unchanged(_)
+            | Disposition::Repeats(_)
+            | Disposition::RepeatsInGroup(_)
+            | Disposition::Refused(_) => None,
         })
         .collect();
     dispositions
@@ -337,7 +410,7 @@ pub(super) fn outcomes(dispositions: Vec<Disposition>, seq: WalSeq) -> Vec<Resul
         .enumerate()
         .map(|(position, disposition)| match disposition {
             Disposition::Refused(error) => Err(error),
-            Disposition::Repeats(outcome) => Ok(outcome),
+            Disposition::Unchanged(outcome) | Disposition::Repeats(outcome) => Ok(outcome),
             Disposition::Applies(_) => settled(&applied, position),
             Disposition::RepeatsInGroup(first) => settled(&applied, first),
         })

@@ -11,7 +11,9 @@ mod cast;
 mod commit;
 mod gather;
 mod group;
+mod operations;
 mod pressure;
+mod purge;
 mod stage;
 #[cfg(test)]
 mod tests;
@@ -34,6 +36,8 @@ use crate::types::document::WriteOutcome;
 use crate::types::settings::SettingsChange;
 
 pub(crate) use self::bulk::{Batch, Run, commit_run, draft_segment};
+pub(crate) use self::group::check_level;
+pub(crate) use self::operations::fold;
 
 /// Writes one request: resolves once it is durable and visible to every strong read.
 ///

@@ -3,11 +3,12 @@
 use arrow_array::RecordBatch;
 
 use super::bind::{BoundCondition, BoundPatches, BoundWrite};
-use super::gather::{DocumentLookup, FilterMatches};
+use super::gather::FilterMatches;
 use super::group::Draft;
-use crate::error::{Code, Error, ErrorKind, Fact, Result};
+use crate::error::{Error, Result};
 use crate::rows;
 use crate::types::document::{Document, WriteBatch, WriteOutcome};
+use crate::types::system::Cutoffs;
 use crate::types::{DocId, RowMap, limits};
 
 /// The location of an id's newest version in this group.
@@ -40,6 +41,8 @@ pub(super) struct Stage<'a> {
     draft: &'a Draft<'a>,
     bound: &'a BoundWrite,
     asked: &'a WriteBatch,
+    /// The predicates of the documents that count as missing.
+    cutoffs: Cutoffs,
     position: usize,
     changes: Changes,
 }
@@ -49,7 +52,12 @@ impl<'a> Stage<'a> {
         Self {
             draft,
             bound,
-            asked,
+            asked: bound.normalized.as_deref().unwrap_or(asked),
+            cutoffs: if asked.is_derived {
+                Cutoffs::default()
+            } else {
+                draft.cutoffs()
+            },
             position: 0,
             changes: Changes::default(),
         }
@@ -105,42 +113,22 @@ impl<'a> Stage<'a> {
     /// The document of an id as this request sees it.
     fn current(&self, id: &DocId) -> Result<Option<RecordBatch>> {
         let known = match self.changes.newest.get(id) {
-            Some(NewestVersion::Deleted { .. }) => DocumentLookup::Missing,
+            Some(NewestVersion::Deleted { .. }) => None,
             Some(NewestVersion::Row { batch, row }) => {
                 let at = batch.checked_sub(self.draft.n_batches());
                 let batch = at.and_then(|at| self.changes.batches.get(at));
                 let batch = batch
                     .ok_or_else(|| Error::internal("a staged row refers to a missing batch"))?;
-                DocumentLookup::Document(rows::take_rows(batch, &[*row])?)
+                Some(rows::take_rows(batch, &[*row])?)
             }
             None => self.draft.current(id)?,
         };
-        match known {
-            DocumentLookup::Document(document) => Ok(Some(document)),
-            DocumentLookup::Missing => Ok(None),
-            DocumentLookup::Beyond => Err(self.too_large()),
-        }
-    }
-
-    /// The error for stored documents over the memory budget: either the request alone is too large, or others in its group used
-    /// up the budget.
-    fn too_large(&self) -> Error {
-        let most = self.draft.most_bytes();
-        match self.position {
-            0 => Error::new(
-                ErrorKind::TooLarge,
-                Code::TooLarge,
-                format!(
-                    "patches and conditions of one write may read at most {most} bytes of stored documents: send fewer"
-                ),
-            )
-            .with_fact(Fact::MostBytes(most)),
-            _ => Error::unavailable(format!(
-                "concurrent writes exhausted the memory budget for stored documents: {most} bytes"
-            ))
-            .with_fact(Fact::MostBytes(most))
-            .with_retry_after_ms(100),
-        }
+        let is_visible = |row: &RecordBatch| {
+            self.cutoffs
+                .iter()
+                .all(|cutoff| rows::due(row, cutoff).next().is_none())
+        };
+        Ok(known.filter(is_visible))
     }
 
     fn holds(

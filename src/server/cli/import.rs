@@ -68,6 +68,12 @@ pub(super) struct ImportArgs {
     /// Number the rows from 1 if there is no id column
     #[arg(long)]
     number_rows: bool,
+    /// Keep the objects of JSON documents instead of flattening them to names such as address.city
+    #[arg(long)]
+    nested: bool,
+    /// Let documents without an expiry of their own expire after this many seconds
+    #[arg(long, value_name = "SECONDS")]
+    ttl_seconds: Option<u64>,
     /// Attribute types and options, as in a write: inline JSON or the path of a JSON file
     #[arg(long, value_name = "JSON")]
     schema: Option<String>,
@@ -260,6 +266,11 @@ fn parameters(input: &Input, args: &ImportArgs) -> Result<String> {
         ("id", args.id.clone()),
         ("vector", args.vector.clone()),
         ("number_rows", flag(args.number_rows)),
+        ("nested", flag(args.nested)),
+        (
+            "ttl_seconds",
+            args.ttl_seconds.map(|seconds| seconds.to_string()),
+        ),
         ("schema", schema),
         ("distance_metric", args.distance_metric.clone()),
         ("encoding", args.encoding.clone()),

@@ -37,7 +37,7 @@ enum Command {
     /// Serve the HTTP API over a bucket or a local directory
     Serve(ServeArgs),
     /// Import files into a namespace: NDJSON, JSON, CSV, TSV, Parquet, Arrow, .npy, .fvecs
-    Import(import::ImportArgs),
+    Import(Box<import::ImportArgs>),
     /// Export a namespace to a file: NDJSON, CSV or Parquet
     Export(export::ExportArgs),
     /// Search a namespace and print one line of JSON per row

@@ -8,7 +8,7 @@ use super::declared::date_of;
 use super::{shown, table};
 use crate::rows::raw;
 use crate::types::document::{AttributeSpec, Document, RawValue, SchemaSpec};
-use crate::types::{AttributeType, FullTextChange, ScalarType, Timestamp, VectorElement};
+use crate::types::{AttributeType, FullTextChange, ScalarType, Timestamp, VectorElement, system};
 
 /// Minimum length of an inferred vector. Shorter lists are more likely prices or coordinates.
 const VECTOR_DIMS_MIN: usize = 8;
@@ -69,7 +69,10 @@ pub fn plan(
     told.drops.clone_from(&asked.drops);
     let mut seen: BTreeMap<Arc<str>, ValueStats> = BTreeMap::new();
     for (name, value) in documents.iter().flat_map(|document| &document.attributes) {
-        if !known.contains_key(&**name) && *value != RawValue::Null {
+        if !known.contains_key(&**name)
+            && !system::is_expiry_field(name)
+            && *value != RawValue::Null
+        {
             if !seen.contains_key(name) {
                 seen.insert(Arc::clone(name), ValueStats::default());
             }

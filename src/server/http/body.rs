@@ -98,6 +98,15 @@ impl FromRequest<AppState> for Payload {
 }
 
 impl Payload {
+    /// Wraps a message that has arrived whole. Errors: `Unavailable` if the memory budget is exhausted.
+    pub(super) async fn of(state: &AppState, bytes: Bytes) -> Result<Self> {
+        let permit = state.budget.reserve(bytes.len() as u64).await?;
+        Ok(Self {
+            bytes,
+            permits: vec![permit],
+        })
+    }
+
     /// Runs `parse` over the body: on the compute pool if it is large.
     ///
     /// Allocations are charged to the meter. Cancel safe: once started, a parse runs to completion and keeps its permits.

@@ -8,6 +8,7 @@ use axum::response::{IntoResponse, Response};
 
 use super::AppState;
 use super::body::{Payload, charge_response};
+use super::dto::estimate::EstimateReply;
 use super::dto::namespace::{MetadataVersion, list_view, metadata_view, parse_list, schema_view};
 use super::dto::query::parse_query;
 use super::dto::recall::{encode_recall, parse_recall};
@@ -15,11 +16,13 @@ use super::dto::reply::{PlanReply, encode_query};
 use super::dto::schema::parse_schema_body;
 use super::dto::settings::parse_settings;
 use super::dto::status::{Status, WarmReply};
+use super::dto::stream::{Delimiters, encode_stream};
 use super::dto::write::parse_write;
 use super::dto::written::encode_write;
 use super::error::Problem;
 use super::extension::{Parameters, flag};
 use super::extract::{Author, Namespace, StartTime, idempotency_key, idempotency_text};
+use super::stream::{self, WantsEvents, run_query};
 use crate::error::Error;
 use crate::query::reply::SubqueryResult;
 use crate::runtime::Meter;
@@ -56,17 +59,34 @@ pub(super) async fn query(
     State(state): State<AppState>,
     started: StartTime,
     Namespace(name): Namespace,
+    WantsEvents(wants_events): WantsEvents,
     sent: Payload,
 ) -> Answer {
     let (body, _reservation) = sent.parse(&state, parse_query).await?;
-    if body.disable_cache {
-        Box::pin(state.engine.evict(&name)).await?;
-    }
-    let answers = state.engine.query(&name, &body.asked).await?;
+    let answers = run_query(&state, &name, &body).await?;
     let elapsed_ms = started.elapsed_ms(&state);
     let _span = Span::child("encode");
+    if wants_events {
+        return Ok(stream::events(
+            &state,
+            encode_stream(&answers, body.form, elapsed_ms, Delimiters::EVENTS)?,
+        )?);
+    }
     let bytes = encode_query(&answers, body.form, elapsed_ms)?;
     Ok(json_bytes(charge_response(&state, bytes)?))
+}
+
+/// `POST /v1/namespaces/{ns}/query/estimate`.
+pub(super) async fn estimate(
+    State(state): State<AppState>,
+    Namespace(name): Namespace,
+    sent: Payload,
+) -> Answer {
+    let estimate = async {
+        let (body, _reservation) = sent.parse(&state, parse_query).await?;
+        state.engine.estimate(&name, &body.asked).await
+    };
+    Ok(Json(EstimateReply::of(estimate.await)?).into_response())
 }
 
 /// `POST /v2/namespaces/{ns}/explain_query`: returns the plan for a query.
@@ -204,6 +224,6 @@ pub(super) async fn purge_cache(
     Ok(Json(Status::OK).into_response())
 }
 
-fn json_bytes(bytes: impl Into<Body>) -> Response {
+pub(super) fn json_bytes(bytes: impl Into<Body>) -> Response {
     ([(header::CONTENT_TYPE, "application/json")], bytes.into()).into_response()
 }

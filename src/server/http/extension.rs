@@ -19,7 +19,7 @@ use super::extract::{Namespace, StartTime};
 use crate::engine::{FlushOutcome, OperationOutcome};
 use crate::error::Error;
 use crate::runtime::clock::within_ms;
-use crate::types::NamespaceName;
+use crate::types::{DistanceMetric, NamespaceName};
 
 /// Default and maximum time that a compaction request waits for completion.
 const COMPACT_WAIT_MS_MAX: u64 = 30_000;
@@ -124,7 +124,11 @@ pub(super) async fn compaction(
     Namespace(name): Namespace,
 ) -> Result<Response, Problem> {
     let stats = state.engine.stats(&name).await?;
-    Ok(Json(CompactionConfig::from(&stats.compaction)).into_response())
+    Ok(Json(CompactionConfig::new(
+        &stats.compaction,
+        stats.purges_soft_deleted,
+    ))
+    .into_response())
 }
 
 /// `PUT /v1/namespaces/{ns}/config/compaction`: updates the settings and returns them in full.
@@ -181,6 +185,24 @@ pub(super) fn flag_of(name: &str, value: &str) -> Result<bool, Error> {
     value.parse().map_err(|_| {
         Error::invalid(format!(
             "parameter `{name}`: expected true or false, found `{value}`"
+        ))
+    })
+}
+
+pub(super) fn seconds_of(name: &str, value: &str) -> Result<u64, Error> {
+    let seconds = value.parse().ok().filter(|seconds| *seconds > 0);
+    seconds.ok_or_else(|| {
+        Error::invalid(format!(
+            "parameter `{name}`: expected whole seconds above 0, found `{value}`"
+        ))
+    })
+}
+
+pub(super) fn metric_of(name: &str, value: &str) -> Result<DistanceMetric, Error> {
+    DistanceMetric::parse(value).ok_or_else(|| {
+        let names = DistanceMetric::ALL.map(DistanceMetric::name).join(", ");
+        Error::invalid(format!(
+            "parameter `{name}`: expected {names}, found `{value}`"
         ))
     })
 }

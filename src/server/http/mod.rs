@@ -8,6 +8,7 @@ mod body;
 mod bulk;
 mod console;
 mod data_plane;
+mod documents;
 mod dto;
 mod error;
 mod export;
@@ -16,19 +17,24 @@ mod extract;
 pub mod local;
 mod observe;
 mod openapi;
+mod paths;
 mod process;
 mod region;
 mod serve;
+mod stream;
 mod unserved;
+mod vecstore;
+mod writer;
 
 use std::sync::Arc;
 
 use axum::middleware::from_fn_with_state;
-use axum::routing::{get, post};
+use axum::routing::{delete, get, post, put};
 use tower::ServiceBuilder;
 use tower_http::CompressionLevel;
 use tower_http::compression::{CompressionLayer, predicate::SizeAbove};
 
+use self::paths::*;
 use crate::access::Keyring;
 use crate::config::ServerSettings;
 use crate::engine::Engine;
@@ -62,63 +68,6 @@ pub struct App {
 
 /// A single `Arc`, so each of a request's several clones costs one reference count increment.
 type AppState = Arc<App>;
-
-pub(super) const LIVEZ: &str = "/livez";
-pub(super) const READY: &str = "/ready";
-pub(super) const READYZ: &str = "/readyz";
-pub(super) const HEALTH: &str = "/health";
-pub(super) const METRICS: &str = "/metrics";
-pub(super) const OPENAPI: &str = "/openapi.json";
-pub(super) const NAMESPACES: &str = "/v1/namespaces";
-pub(super) const NAMESPACE: &str = "/v2/namespaces/{ns}";
-pub(super) const QUERY: &str = "/v2/namespaces/{ns}/query";
-pub(super) const EXPLAIN: &str = "/v2/namespaces/{ns}/explain_query";
-pub(super) const RECALL: &str = "/v1/namespaces/{ns}/_debug/recall";
-pub(super) const SCHEMA: &str = "/v1/namespaces/{ns}/schema";
-pub(super) const METADATA_V1: &str = "/v1/namespaces/{ns}/metadata";
-pub(super) const METADATA_V2: &str = "/v2/namespaces/{ns}/metadata";
-pub(super) const WARM: &str = "/v1/namespaces/{ns}/hint_cache_warm";
-pub(super) const WARM_CACHE: &str = "/v1/namespaces/{ns}/_debug/warm_cache";
-pub(super) const PURGE_CACHE: &str = "/v1/namespaces/{ns}/_debug/purge_cache";
-pub(super) const FLUSH: &str = "/v1/namespaces/{ns}/flush";
-pub(super) const COMPACT: &str = "/v1/namespaces/{ns}/compact";
-pub(super) const OPERATION: &str = "/v1/namespaces/{ns}/operations/{token}";
-pub(super) const COMPACTION: &str = "/v1/namespaces/{ns}/config/compaction";
-pub(super) const STATS: &str = "/v1/namespaces/{ns}/stats";
-pub(super) const EXPORT: &str = "/v1/namespaces/{ns}";
-pub(super) const EXPORT_PAGES: &str = "/v1/vectors/{ns}";
-pub(super) const BULK: &str = "/v1/namespaces/{ns}/bulk";
-pub(super) const UNDELETE: &str = "/v1/namespaces/{ns}/undelete";
-
-/// The route patterns of the API.
-pub(super) const SERVED: [&str; 26] = [
-    LIVEZ,
-    READY,
-    READYZ,
-    HEALTH,
-    METRICS,
-    OPENAPI,
-    NAMESPACES,
-    NAMESPACE,
-    QUERY,
-    EXPLAIN,
-    RECALL,
-    SCHEMA,
-    METADATA_V1,
-    METADATA_V2,
-    WARM,
-    WARM_CACHE,
-    PURGE_CACHE,
-    FLUSH,
-    COMPACT,
-    OPERATION,
-    UNDELETE,
-    COMPACTION,
-    STATS,
-    BULK,
-    EXPORT,
-    EXPORT_PAGES,
-];
 
 /// Minimum response size for compression; smaller ones already fit in a packet.
 const COMPRESSED_BYTES_MIN: u64 = 1_024;
@@ -164,9 +113,42 @@ pub fn router(app: App) -> Router {
         )
         .route(STATS, get(extension::stats))
         .route(BULK, post(bulk::load))
+        .route(
+            DOCUMENT,
+            get(documents::get)
+                .put(documents::put)
+                .patch(documents::patch)
+                .delete(documents::delete),
+        )
+        .route(SOFT_DELETE, post(documents::soft_delete))
+        .route(RESTORE, post(documents::restore))
+        .route(TTL, put(documents::set_ttl))
+        .route(BATCH, post(documents::batch))
+        .route(EXPIRE, post(documents::expire))
+        .route(ESTIMATE, post(data_plane::estimate))
+        .route(STREAM, get(stream::socket))
+        .route(VS_UPSERT, post(vecstore::upsert))
+        .route(VS_BATCH_UPSERT, post(vecstore::batch_upsert))
+        .route(VS_BATCH, post(vecstore::batch_execute))
+        .route(VS_QUERY, post(vecstore::query))
+        .route(VS_QUERY_SHORT, post(vecstore::query))
+        .route(VS_ESTIMATE, post(vecstore::estimate))
+        .route(VS_EXPLAIN, post(vecstore::explain))
+        .route(VS_HYBRID, post(vecstore::hybrid))
+        .route(VS_DELETE, delete(vecstore::delete))
+        .route(VS_SOFT_DELETE, post(vecstore::soft_delete))
+        .route(VS_RESTORE, post(vecstore::restore))
+        .route(VS_COMPACT, post(vecstore::compact))
+        .route(VS_STATS, get(vecstore::stats))
+        .route(VS_STREAM, get(vecstore::socket))
         // Other methods on these paths are not implemented yet.
         .route(EXPORT, get(export::export).fallback(unserved::answer))
-        .route(EXPORT_PAGES, get(export::export).fallback(unserved::answer));
+        .route(
+            EXPORT_PAGES,
+            get(export::export)
+                .delete(vecstore::delete)
+                .fallback(unserved::answer),
+        );
     // Combine the layers: each router layer adds a box that every request clones.
     let around = ServiceBuilder::new()
         .layer(

@@ -10,10 +10,8 @@ use futures::FutureExt;
 
 use super::error::Problem;
 use super::extract::{Caller, StartTime, is_public};
-use super::{
-    AppState, BULK, COMPACTION, METADATA_V1, NAMESPACE, QUERY, SCHEMA, SERVED, UNDELETE, console,
-    unserved,
-};
+use super::paths::*;
+use super::{AppState, console, unserved};
 use crate::error::Error;
 use crate::runtime::clock::within_ms;
 use crate::telemetry::metrics::known_method;
@@ -89,7 +87,24 @@ impl RequestInfo {
         !self.method.is_safe()
             && matches!(
                 self.route,
-                NAMESPACE | SCHEMA | METADATA_V1 | COMPACTION | UNDELETE
+                NAMESPACE
+                    | SCHEMA
+                    | METADATA_V1
+                    | COMPACTION
+                    | UNDELETE
+                    | DOCUMENT
+                    | SOFT_DELETE
+                    | RESTORE
+                    | TTL
+                    | BATCH
+                    | EXPIRE
+                    | EXPORT_PAGES
+                    | VS_UPSERT
+                    | VS_BATCH_UPSERT
+                    | VS_BATCH
+                    | VS_DELETE
+                    | VS_SOFT_DELETE
+                    | VS_RESTORE
             )
     }
 
@@ -165,8 +180,12 @@ impl RequestInfo {
         }
         state.metrics.http.observe(route, method, status, seconds);
         match (method, route, status) {
-            ("POST", NAMESPACE | BULK, _) => state.metrics.write.count_batch(status),
-            ("POST", QUERY, 400 | 422) => state.metrics.query.validation_errors_total.inc(),
+            ("POST", NAMESPACE | BULK | BATCH | VS_BATCH_UPSERT | VS_BATCH, _) => {
+                state.metrics.write.count_batch(status)
+            }
+            ("POST", QUERY | VS_QUERY | VS_QUERY_SHORT | VS_EXPLAIN | VS_HYBRID, 400 | 422) => {
+                state.metrics.query.validation_errors_total.inc()
+            }
             _ => {}
         }
         let method = known_method(method);

@@ -71,7 +71,7 @@ pub async fn serve(
             let Ok(stream) = TcpStream::from_std(stream) else {
                 return;
             };
-            let connection = builder.serve_connection(TokioIo::new(stream), service);
+            let connection = builder.serve_connection_with_upgrades(TokioIo::new(stream), service);
             if let Err(error) = watcher.watch(connection.into_owned()).await {
                 tracing::trace!(error = error.to_string(), "connection failed");
             }

@@ -7,38 +7,17 @@ use super::error::Problem;
 use crate::error::{Code, Error, ErrorKind};
 
 /// Paths reserved for a later version, from turbopuffer's API and Elacsym's own.
-pub(super) const PATHS: [&str; 31] = [
+pub(super) const PATHS: [&str; 10] = [
     "/v1/namespaces/{ns}/query",
     "/v1/namespaces/{ns}/vectors",
     "/v2/namespaces/{ns}/async",
-    "/v1/namespaces/{ns}/batch",
-    "/v1/namespaces/{ns}/documents/{id}",
-    "/v1/namespaces/{ns}/documents/{id}/soft-delete",
-    "/v1/namespaces/{ns}/documents/{id}/restore",
-    "/v1/namespaces/{ns}/documents/{id}/ttl",
-    "/v1/namespaces/{ns}/expire",
-    "/v1/namespaces/{ns}/query/estimate",
-    "/v1/namespaces/{ns}/query/stream",
     "/v1/namespaces/{ns}/snapshots",
     "/v1/namespaces/{ns}/snapshots/{*rest}",
     "/v1/namespaces/{ns}/backups",
     "/v1/namespaces/{ns}/backups/{*rest}",
     "/v1/admin/{*rest}",
     "/v1/limits",
-    "/v1/upsert",
-    "/v1/query",
-    "/v1/batch-upsert",
-    "/v1/batch-execute",
-    "/v1/query-estimate",
-    "/v1/query-explain",
-    "/v1/hybrid-query",
-    "/v1/soft-delete/{id}",
-    "/v1/restore/{id}",
-    "/v1/compact",
-    "/v1/delete/{id}",
-    "/v1/stats",
     "/admin/{*rest}",
-    "/query",
 ];
 
 /// 501, naming the feature by its path.

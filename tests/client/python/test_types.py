@@ -233,7 +233,7 @@ def scalars_bytes_and_sparse_vectors_come_back(fixture: Fixture) -> None:
     raises(bad, lambda: ns.write(upsert_rows=[{"id": "i" * 65}]), "64 bytes")
     raises(bad, lambda: ns.write(upsert_rows=[{"id": 5}]), "string")
     raises(bad, lambda: ns.write(upsert_rows=[{"id": "x", "day": "yesterday"}]), "datetime")
-    raises(bad, lambda: ns.write(upsert_rows=[{"id": "x", "new": {"a": 1}}]), "found object")
+    raises(bad, lambda: ns.write(upsert_rows=[{"id": "x", "day": {"a": 1}}]), "found object")
 
 
 def dropped_attribute_is_gone_and_its_name_begins_anew(fixture: Fixture) -> None:

@@ -292,6 +292,41 @@ fn about_words() -> Vec<Step> {
     steps
 }
 
+/// Expired, expiring, soft-deleted and nested documents, in a segment and in the log.
+const LIVES: &str = "lives";
+
+fn lives() -> Vec<Step> {
+    let round = |first: u64| {
+        let row = |id: u64| {
+            let expiry = [
+                json!("2020-01-01"),
+                json!("2999-01-01"),
+                Value::Null,
+                Value::Null,
+            ];
+            json!({"id": id, "$expires_at": expiry[id as usize % 4], "home": {"city": format!("c{}", id % 3)}, "pets": [{"age": id}, {}]})
+        };
+        let hide = |op: &str, id: u64| json!({"op": op, "id": first + id});
+        let operations = [
+            hide("soft_delete", 2),
+            hide("soft_delete", 3),
+            hide("restore", 3),
+        ];
+        [
+            write(
+                LIVES,
+                json!({"upsert_rows": Vec::from_iter((first..first + 8).map(row))}),
+            ),
+            step(
+                "POST",
+                format!("/v1/namespaces/{LIVES}/batch"),
+                json!({"operations": operations}),
+            ),
+        ]
+    };
+    [&round(0)[..], &[flush(LIVES)], &round(8)].concat()
+}
+
 /// All writes, in order; each must return 200.
 pub(super) fn steps() -> Vec<Step> {
     let [tail, segments, again] = &SHELVES;
@@ -341,6 +376,7 @@ pub(super) fn steps() -> Vec<Step> {
     ));
     steps.push(write(BACK, json!({"upsert_rows": [{"id": 2, "n": 2}]})));
     steps.push(flush(BACK));
+    steps.extend(lives());
     steps
 }
 
@@ -372,6 +408,11 @@ pub(super) fn questions() -> Vec<Step> {
     steps.push(query(MANY, some));
     steps.extend(about_words());
     steps.push(everything(BACK));
+    steps.push(everything(LIVES));
+    steps.push(get(format!("/v1/namespaces/{LIVES}/schema")));
+    for filter in ["home.city = 'c1'".into(), json!(["pets.age", "AnyGt", 4])] {
+        steps.push(query(LIVES, json!({"filters": filter, "limit": 99})));
+    }
     steps
 }
 

@@ -53,8 +53,14 @@ fn lower_test(test: Filter, wanted: bool) -> Filter {
         | Filter::List { attribute, .. }
         | Filter::Pattern { attribute, .. }
         | Filter::Tokens { attribute, .. }
+        | Filter::Terms { attribute, .. }
+        | Filter::TermRange { attribute, .. }
         | Filter::Fuzzy { attribute, .. } => Some(attribute.clone()),
-        Filter::And(_) | Filter::Or(_) | Filter::Not(_) | Filter::Present { .. } => None,
+        Filter::And(_)
+        | Filter::Or(_)
+        | Filter::Not(_)
+        | Filter::Id(_)
+        | Filter::Present { .. } => None,
     };
     let takes_missing = matches!(
         &test,

@@ -66,6 +66,7 @@ fn stats_of(
             min,
             max,
             values: Some(values).filter(|values| values.len() <= listed),
+            schedule: None,
         }
     });
     Stats {
@@ -115,6 +116,7 @@ fn int_stats(nulls: u64, ends: Option<(i64, i64)>) -> Stats {
             min: ends.map(|ends| Bound::Int(ends.0)),
             max: ends.map(|ends| Bound::Int(ends.1)),
             values: None,
+            schedule: None,
         }],
     }
 }
@@ -202,6 +204,7 @@ fn prune_of_glob_knows_what_its_start_tells() {
             min: ends.map(|ends| Bound::String(ends.0.to_owned())),
             max: ends.and_then(|ends| ends.1.map(|max| Bound::String(max.to_owned()))),
             values: None,
+            schedule: None,
         }],
     };
     let verdict = |pattern: &str, fold_case, stats: &Stats| {

@@ -189,6 +189,27 @@ pub(super) fn uncompressed_bytes(metadata: &ParquetMetaData, roots: &[usize]) ->
         .fold(0, u64::saturating_add)
 }
 
+/// The byte ranges of a root column, one for each row group.
+pub(super) fn chunks(metadata: &ParquetMetaData, root: usize) -> Vec<Range<u64>> {
+    let schema = metadata.file_metadata().schema_descr();
+    let is_own = |leaf: &usize| schema.get_column_root_idx(*leaf) == root;
+    let leaves: Vec<usize> = (0..schema.num_columns()).filter(is_own).collect();
+    let ranges = metadata.row_groups().iter().filter_map(|group| {
+        let columns = leaves.iter().filter_map(|leaf| group.columns().get(*leaf));
+        let ranges = columns.filter_map(|column| {
+            let start = u64::try_from(
+                column
+                    .dictionary_page_offset()
+                    .unwrap_or(column.data_page_offset()),
+            )
+            .ok()?;
+            Some(start..start.checked_add(u64::try_from(column.compressed_size()).ok()?)?)
+        });
+        ranges.reduce(|first, last| first.start..last.end)
+    });
+    ranges.collect()
+}
+
 /// Lists the pages of a single-leaf column, in row order.
 ///
 /// Errors: `Corrupted` if there is no such column, or the page index does not cover all rows.

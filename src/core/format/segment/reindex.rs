@@ -16,7 +16,7 @@ use crate::lsm::Segment;
 use crate::rows::layout;
 use crate::types::{
     AttrId, AttributeSchema, AttributeType, FooterRef, IdKind, NamespaceSchema, ObjectRef, Stats,
-    TextIndexes,
+    TextIndexes, system,
 };
 
 /// A rebuilt index file and the metadata for its log entry.
@@ -109,6 +109,7 @@ fn schema_of(
     now: &NamespaceSchema,
 ) -> NamespaceSchema {
     let attributes = kinds.iter().map(|(attr, kind)| {
+        let name = now.name_of(*attr).filter(|name| system::is_attribute(name));
         let now = now.by_id(*attr);
         let attribute = AttributeSchema {
             id: *attr,
@@ -119,12 +120,16 @@ fn schema_of(
             fuzzy: false,
             full_text: now.and_then(|now| now.full_text),
         };
-        (layout::column_name(*attr), attribute)
+        (
+            name.map_or_else(|| layout::column_name(*attr), str::to_owned),
+            attribute,
+        )
     });
     NamespaceSchema {
         id_kind: Some(id_kind),
         metric: now.metric,
         attributes: attributes.collect(),
         next_attr_id: now.next_attr_id,
+        nesting: now.nesting.clone(),
     }
 }

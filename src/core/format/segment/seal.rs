@@ -14,7 +14,7 @@ use super::footer::{
 use super::sums::{BlockSums, SUM_BLOCK_BYTES};
 use super::vectors::{Page, VectorPages};
 use super::verify::{TextSums, UNNAMED, mismatch, part_of, verify, verify_documents};
-use super::{ids, metadata, parquet, sort, stats};
+use super::{ids, metadata, parquet, schedule, sort, stats};
 use crate::error::{Error, Result};
 use crate::index::{self, TextSection};
 use crate::rows::{self, layout};
@@ -176,7 +176,7 @@ pub(super) fn derive(
     mut codes: Codes,
 ) -> Result<IndexFile> {
     let (rows, kind) = (head.rows, head.id_kind);
-    let (logical_bytes, stats) = (head.logical_bytes, head.stats.clone());
+    let logical_bytes = head.logical_bytes;
     let mut draft = FooterDraft {
         head,
         parts: Vec::new(),
@@ -196,6 +196,10 @@ pub(super) fn derive(
     draft.head.sections.insert(names::IDS.to_owned(), span);
     draft.part(names::ID_DIRECTORY.to_owned(), &directory.encode());
     draft.part(names::ID_FILTER.to_owned(), &directory.filter.encode());
+    for attr in schema.system_attributes() {
+        schedule::append(&mut draft, &mut index, chunks, attr)?;
+    }
+    let stats = draft.head.stats.clone();
     let mut clusters = Vec::new();
     for (_, attribute) in schema.vectors() {
         if let AttributeType::Vector { dims, element } = attribute.kind {

@@ -7,6 +7,7 @@ use arrow_array::{Array, RecordBatch};
 use crate::rows::{self, ScalarColumn, layout};
 use crate::types::{
     AttrId, AttributeStats, AttributeType, Bound, NamespaceSchema, Stats, limits, order_bits,
+    system,
 };
 
 /// Computes the stats of sorted rows; `None` if there are none.
@@ -15,11 +16,13 @@ pub(super) fn of(chunks: &[RecordBatch], schema: &NamespaceSchema) -> Option<Sta
     let last_row = last.num_rows().checked_sub(1)?;
     let attributes = layout::attributes_in_order(schema)
         .into_iter()
-        .map(|(_, attribute)| attribute)
-        .filter(|attribute| {
+        .filter(|(_, attribute)| {
             attribute.filterable && matches!(attribute.kind, AttributeType::Scalar(_))
         })
-        .take(limits::SEGMENT_STATS_MAX);
+        .enumerate()
+        // Readers take a system attribute without statistics for one without values.
+        .filter(|(at, (name, _))| *at < limits::SEGMENT_STATS_MAX || system::is_attribute(name))
+        .map(|(_, (_, attribute))| attribute);
     let mut attributes: Vec<AttributeStats> = attributes
         .map(|attribute| {
             let columns = chunks
@@ -67,6 +70,7 @@ fn of_attribute<'a>(attr: AttrId, columns: impl Iterator<Item = &'a dyn Array>) 
         min: min.map(truncate_min),
         max: max.and_then(truncate_max),
         values: values.filter(|values| values.iter().all(is_short)),
+        schedule: None,
     }
 }
 
@@ -285,6 +289,7 @@ mod tests {
             min: None,
             max: None,
             values: Some(vec![Bound::Int(0); n]),
+            schedule: None,
         };
         let sizes = [16, 16, 16, 16, 16, 16, 16, 15, 2, 1, 1, 0];
         let mut attributes: Vec<_> = (0..).zip(sizes).map(|(at, n)| listing(at, n)).collect();

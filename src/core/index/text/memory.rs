@@ -37,28 +37,43 @@ impl TextInMemory {
 
     /// Returns the postings of the sorted `tokens` and of `prefix`. Errors: `Internal`, as the bytes never left memory.
     pub fn postings(&self, tokens: &[Box<str>], prefix: Option<&str>) -> Result<Postings> {
-        let part = |range: Range<u64>| {
-            // In-memory offsets fit in usize.
-            let bytes = self
-                .sections
-                .slice(range.start as usize..range.end as usize);
-            (range, bytes)
-        };
-        let parts = |ranges: Vec<Range<u64>>| ranges.into_iter().map(part).collect::<Vec<_>>();
-        let blocks = parts(self.index.blocks(tokens, prefix));
         let search = || {
-            let found = self.index.find(tokens, prefix, &blocks)?;
-            let lists = parts(found.lists());
-            let (_, lengths) = part(self.index.lengths());
-            Postings::open(&self.index, found, &lists, lengths)
+            let found = self.index.find(
+                tokens,
+                prefix,
+                &self.parts(self.index.blocks(tokens, prefix)),
+            )?;
+            let lists = self.parts(found.lists());
+            Postings::open(&self.index, found, &lists, self.part(&self.index.lengths()))
         };
-        search().map_err(|error| {
-            Error::internal("cannot read an in-memory text index").with_source(error)
-        })
+        search().map_err(unreadable)
+    }
+
+    /// Lists the terms that start with `prefix` and pass `keep`. Errors: as `postings`.
+    pub fn terms(&self, prefix: &str, keep: impl Fn(&str) -> bool) -> Result<Vec<Box<str>>> {
+        let blocks = self.parts(self.index.blocks(&[], Some(prefix)));
+        self.index.terms(prefix, &blocks, keep).map_err(unreadable)
+    }
+
+    fn parts(&self, ranges: Vec<Range<u64>>) -> Vec<(Range<u64>, Bytes)> {
+        ranges
+            .into_iter()
+            .map(|range| (range.clone(), self.part(&range)))
+            .collect()
+    }
+
+    fn part(&self, range: &Range<u64>) -> Bytes {
+        // In-memory offsets fit in usize.
+        self.sections
+            .slice(range.start as usize..range.end as usize)
     }
 
     /// Memory usage in bytes.
     pub fn memory_bytes(&self) -> u64 {
         (self.sections.len() + self.index.memory_bytes()) as u64
     }
+}
+
+fn unreadable(error: Error) -> Error {
+    Error::internal("cannot read an in-memory text index").with_source(error)
 }

@@ -147,7 +147,7 @@ impl TextIndex {
             };
             let mut place = None;
             if let Some(block) = self.dictionary.block_of(key) {
-                self.walk(block, &only, blocks, |one| place = Some(one))?;
+                self.walk(block, &only, blocks, |_, one| place = Some(one))?;
             }
             found.tokens.push(place);
         }
@@ -155,11 +155,32 @@ impl TextIndex {
             let keys = KeyRange::prefix(prefix.as_bytes());
             let mut prefixed = Vec::new();
             for block in self.dictionary.blocks(&keys) {
-                self.walk(block, &keys, blocks, |one| prefixed.push(one))?;
+                self.walk(block, &keys, blocks, |_, one| prefixed.push(one))?;
             }
             found.prefixed = Some(prefixed);
         }
         Ok(found)
+    }
+
+    /// Lists the terms that start with `prefix` and pass `keep`. `blocks` is as for [`Self::find`]. Errors: `Corrupted`.
+    pub fn terms(
+        &self,
+        prefix: &str,
+        blocks: &[(Range<u64>, Bytes)],
+        keep: impl Fn(&str) -> bool,
+    ) -> Result<Vec<Box<str>>> {
+        let (keys, mut terms) = (KeyRange::prefix(prefix.as_bytes()), Vec::new());
+        for block in self.dictionary.blocks(&keys) {
+            self.walk(block, &keys, blocks, |key, _| {
+                terms.extend(
+                    str::from_utf8(key)
+                        .ok()
+                        .filter(|term| keep(term))
+                        .map(Box::from),
+                )
+            })?;
+        }
+        Ok(terms)
     }
 
     fn walk(
@@ -167,12 +188,12 @@ impl TextIndex {
         block: usize,
         keys: &KeyRange,
         blocks: &[(Range<u64>, Bytes)],
-        mut each: impl FnMut((u32, ListLocation)),
+        mut each: impl FnMut(&[u8], (u32, ListLocation)),
     ) -> Result<()> {
         let range = self.dictionary.range(block);
         let read = blocks.iter().find(|(of, _)| *of == range);
         let (_, bytes) = read.ok_or_else(|| corrupt("block of tokens", "its bytes", "none"))?;
-        self.dictionary.walk_in(block, keys, bytes, |_, entry| {
+        self.dictionary.walk_in(block, keys, bytes, |key, entry| {
             if entry.count == 0 || entry.count > self.n_rows {
                 return Err(corrupt("rows of a token", self.n_rows, entry.count));
             }
@@ -183,7 +204,7 @@ impl TextIndex {
                     return Err(corrupt("form of a list", "0", "1"));
                 }
             };
-            each((entry.count, place));
+            each(key, (entry.count, place));
             Ok(true)
         })
     }

@@ -46,7 +46,7 @@ pub fn verify_text(index: &TextIndex, expected: &[u64], file: &Bytes) -> Result<
             Ok(true)
         })?;
         let mut places = Vec::new();
-        index.walk(at, &KeyRange::all(), &[(range, bytes)], |one| {
+        index.walk(at, &KeyRange::all(), &[(range, bytes)], |_, one| {
             places.push(one)
         })?;
         for (hash, (count, place)) in keys.into_iter().zip(places) {

@@ -49,13 +49,16 @@ fn bind(
     Ok(match expr {
         ScoreExpr::Filter(filter) => (Node::Filter(filter::bind(filter, schema)?), PLAIN),
         ScoreExpr::Sparse { attribute, vector } => (bind_sparse(attribute, vector, schema)?, PLAIN),
-        ScoreExpr::Text {
-            attribute,
-            query,
-            last_as_prefix,
-        } => {
-            let asked = (attribute.as_str(), query, *last_as_prefix);
-            (Node::Text(TextClause::bind(asked, schema, texts)?), PLAIN)
+        ScoreExpr::Text { attribute, .. } | ScoreExpr::Terms { attribute, .. } => (
+            Node::Text(TextClause::bind(attribute, expr, schema, texts)?),
+            PLAIN,
+        ),
+        ScoreExpr::When { filter, clause } => {
+            let (clause, nature) = bind(clause, schema, texts)?;
+            (
+                Node::When(filter::bind(filter, schema)?, Box::new(clause)),
+                nature,
+            )
         }
         ScoreExpr::Attribute(name) => {
             let (attr, kind) = numeric(name, schema)?;

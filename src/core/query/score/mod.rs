@@ -42,6 +42,7 @@ enum Node {
     Sum(Vec<Node>),
     Max(Vec<Node>, Option<f64>),
     Product(f64, Box<Node>),
+    When(BoundFilter, Box<Node>),
     Saturate(Box<Node>, Curve),
     Decay(Box<Node>, Curve),
 }
@@ -120,6 +121,10 @@ impl Node {
     fn columns(&self, into: &mut Columns) {
         match self {
             Self::Filter(filter) => filter.columns(into),
+            Self::When(filter, clause) => {
+                filter.columns(into);
+                clause.columns(into);
+            }
             Self::Text(_) => {}
             Self::Sparse(attr, _) | Self::Attribute(attr) | Self::Dist(attr, _) => {
                 into.attrs.insert(*attr);
@@ -142,7 +147,10 @@ impl Node {
             Self::Sum(clauses) | Self::Max(clauses, _) => {
                 clauses.iter().for_each(|clause| clause.texts(into));
             }
-            Self::Product(_, clause) | Self::Saturate(clause, _) | Self::Decay(clause, _) => {
+            Self::Product(_, clause)
+            | Self::When(_, clause)
+            | Self::Saturate(clause, _)
+            | Self::Decay(clause, _) => {
                 clause.texts(into);
             }
         }
@@ -155,9 +163,10 @@ impl Node {
             Self::Sum(clauses) | Self::Max(clauses, _) => {
                 clauses.iter().all(Self::is_found_by_text)
             }
-            Self::Product(_, clause) | Self::Saturate(clause, _) | Self::Decay(clause, _) => {
-                clause.is_found_by_text()
-            }
+            Self::Product(_, clause)
+            | Self::When(_, clause)
+            | Self::Saturate(clause, _)
+            | Self::Decay(clause, _) => clause.is_found_by_text(),
         }
     }
 
@@ -167,9 +176,10 @@ impl Node {
             Self::Filter(_) | Self::Sparse(..) | Self::Text(_) => false,
             Self::Attribute(_) | Self::Dist(..) => true,
             Self::Sum(clauses) | Self::Max(clauses, _) => clauses.iter().any(Self::is_of_values),
-            Self::Product(_, clause) | Self::Saturate(clause, _) | Self::Decay(clause, _) => {
-                clause.is_of_values()
-            }
+            Self::Product(_, clause)
+            | Self::When(_, clause)
+            | Self::Saturate(clause, _)
+            | Self::Decay(clause, _) => clause.is_of_values(),
         }
     }
 
@@ -212,6 +222,14 @@ impl Node {
                     true => 0.0,
                     false => weight * value,
                 })
+            }
+            Self::When(filter, clause) => {
+                let (mut column, matching) = (clause.eval(batch), filter::eval(filter, batch));
+                column.found.and(&matching);
+                (0..n_rows)
+                    .filter(|row| !matching.contains(*row))
+                    .for_each(|row| column.values[row] = 0.0);
+                column
             }
             Self::Saturate(clause, curve) => clause.eval(batch).map(|value| {
                 let ratio = curve.midpoint / value.max(0.0);

@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use crate::error::{Error, Result};
 use crate::query::order::not_found;
+use crate::query::request::ScoreExpr;
 use crate::rows::number_column;
-use crate::text::{self, TextQueryError};
+use crate::text::{self, QueryTokens, TextQueryError};
 use crate::types::document::RawValue;
 use crate::types::{AttrId, FullText, NamespaceSchema, limits};
 
@@ -28,11 +29,25 @@ pub struct TextClause {
 }
 
 impl TextClause {
-    /// Binds a clause, adds it to `clauses` unless it is a duplicate, and returns its score column.
+    /// Creates a clause whose scores go to the extra column `number`.
+    pub fn new(attr: AttrId, settings: FullText, asked: QueryTokens, number: usize) -> Self {
+        let counts = asked.counts();
+        Self {
+            attr,
+            column: number_column(number),
+            settings,
+            times: counts.iter().map(|(_, times)| *times).collect(),
+            tokens: counts.into_iter().map(|(token, _)| token).collect(),
+            prefix: asked.prefix.map(|(_, prefix)| prefix),
+        }
+    }
+
+    /// Binds the text of `expr` to attribute `name`, adds it to `clauses` unless it is a duplicate, and returns its score column.
     ///
     /// Errors: `InvalidRequest` if the attribute is unknown or lacks full-text search, or the query is not text or too long.
     pub(in crate::query) fn bind(
-        (name, query, last_as_prefix): (&str, &RawValue, bool),
+        name: &str,
+        expr: &ScoreExpr,
         schema: &NamespaceSchema,
         clauses: &mut Vec<Arc<Self>>,
     ) -> Result<AttrId> {
@@ -42,17 +57,17 @@ impl TextClause {
                 "cannot rank by BM25 on attribute `{name}`: it needs `full_text_search` in the schema"
             )));
         };
-        let asked = text::parse(&settings.analysis, query, last_as_prefix);
-        let asked = asked.map_err(|why| no_query(name, query, why))?;
-        let counts = asked.counts();
-        let clause = Self {
-            attr: attribute.id,
-            column: number_column(clauses.len()),
-            settings,
-            times: counts.iter().map(|(_, times)| *times).collect(),
-            tokens: counts.into_iter().map(|(token, _)| token).collect(),
-            prefix: asked.prefix.map(|(_, prefix)| prefix),
+        let asked = match expr {
+            ScoreExpr::Text {
+                query,
+                last_as_prefix,
+                ..
+            } => text::parse(&settings.analysis, query, *last_as_prefix)
+                .map_err(|why| no_query(name, query, why))?,
+            ScoreExpr::Terms { terms, .. } => terms.clone(),
+            _ => return Err(Error::internal("a score without text was bound as text")),
         };
+        let clause = Self::new(attribute.id, settings, asked, clauses.len());
         let is_same = |other: &&Arc<Self>| {
             let column = other.column;
             Self {

@@ -156,19 +156,19 @@ pub fn train(
     place(space, &sample(rows, dims, seed), &read, &mut placed);
     match shared {
         Some(shared) => Tree::shared(shared.centroids(), dims, seed).up_to(longest(&placed, dims)),
-        None => train_on(placed, dims, clusters(rows), seed),
+        None => train_on(placed, dims, cluster_count(rows), seed),
     }
 }
 
 /// Cluster count for an index of `rows` rows.
-fn clusters(rows: usize) -> usize {
+pub fn cluster_count(rows: usize) -> usize {
     (rows / CLUSTER_ROWS).clamp(1, CLUSTERS_MAX)
 }
 
 /// Draws the training sample.
 pub(super) fn sample(rows: usize, dims: usize, seed: u64) -> Vec<u32> {
     let most = SAMPLE_BYTES_MAX / (4 * dims);
-    SplitMix64::new(seed).spread((clusters(rows) * SAMPLE_ROWS).min(most), rows)
+    SplitMix64::new(seed).spread((cluster_count(rows) * SAMPLE_ROWS).min(most), rows)
 }
 
 /// Trains centroids on a sample, `[n, dims]`, excluding outliers.

@@ -247,10 +247,18 @@ impl Clusters {
 
     /// Whether scoring every match by its row code is faster than probing clusters for the nearest `most`.
     pub fn is_few(&self, matching: usize, most: usize) -> bool {
+        Self::is_few_for(
+            self.clusters_near_matching(most, matching, MISSED),
+            matching,
+            most,
+        )
+    }
+
+    /// Like [`Self::is_few`], for a search that would probe `n_near` clusters.
+    pub fn is_few_for(n_near: usize, matching: usize, most: usize) -> bool {
         // Measured: a row lookup costs an eighth of a cluster scan.
         const ROWS_PER_CLUSTER: usize = 8;
-        let near = self.clusters_near_matching(most, matching, MISSED);
-        matching <= most || matching < ROWS_PER_CLUSTER * near
+        matching <= most || matching < ROWS_PER_CLUSTER * n_near
     }
 
     /// Like [`Self::clusters_near`], for the nearest `most` of `matching` rows, which are a subset of the unfiltered

@@ -14,7 +14,7 @@ use super::reach::{Reach, Taper};
 use super::recluster::{assigned, recluster};
 use super::rng::SplitMix64;
 use super::scan::{ClusterBytes, ScanFilter};
-use super::search::{Candidate, Search, SearchTarget, deviations};
+use super::search::{Search, SearchTarget, deviations};
 use crate::vector::rabitq::{CodeQuery, RowCodeBits, Space, decode};
 
 /// Number of pilot queries that calibrate probe counts. With a quarter as many, results vary by a factor of two.
@@ -141,8 +141,8 @@ impl JointIndex {
         )
     }
 
-    /// Runs a search over the `matching` rows; also returns the bytes scanned.
-    pub fn scan(&self, mut search: Search, matching: ScanFilter<'_>) -> (Vec<Candidate>, usize) {
+    /// Runs a search over the `matching` rows; returns it for [`Search::finish`], with the bytes scanned.
+    pub fn scan(&self, mut search: Search, matching: ScanFilter<'_>) -> (Search, usize) {
         if let ScanFilter::Slots(filter) = matching {
             search.skip_empty_clusters(filter);
         }
@@ -150,7 +150,7 @@ impl JointIndex {
         while let Some(near) = search.clusters_in_memory() {
             n_bytes += search.scan_clusters(&near, |cluster| self.bytes(cluster), matching);
         }
-        (search.finish(), n_bytes)
+        (search, n_bytes)
     }
 
     /// The codes of a cluster.

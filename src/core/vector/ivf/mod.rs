@@ -35,6 +35,7 @@ mod tests;
 mod tree;
 
 pub use assignment::Assignment;
+pub use build::cluster_count;
 pub use choose::ClusterProbe;
 pub use clusters::{Clusters, RowSlot, Slots};
 pub use division::ClusterMembers;
@@ -42,6 +43,6 @@ pub use index::{Cluster, Index};
 pub use joint::{JointIndex, Source};
 pub use reach::Reach;
 pub use scan::{ClusterBytes, ScanFilter};
-pub use search::{Candidate, MISSED, Search, SearchTarget, deviations};
+pub use search::{Candidate, MISSED, Search, SearchTarget, SearchWork, deviations};
 pub use slot_filter::SlotFilter;
 pub use tree::Tree;

@@ -48,6 +48,44 @@ pub struct Candidate {
     pub row: u32,
 }
 
+/// The work of a vector search.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct SearchWork {
+    /// Clusters probed.
+    pub clusters: u64,
+    /// Codes scored.
+    pub codes: u64,
+    /// Full vectors compared.
+    pub vectors: u64,
+}
+
+impl SearchWork {
+    /// The work of an exact comparison with `n_vectors` vectors.
+    pub fn exact(n_vectors: usize) -> Self {
+        Self {
+            vectors: n_vectors as u64,
+            ..Self::default()
+        }
+    }
+
+    /// Adds other work.
+    pub fn add(&mut self, more: Self) {
+        self.clusters += more.clusters;
+        self.codes += more.codes;
+        self.vectors += more.vectors;
+    }
+
+    /// Estimated and exact distances.
+    pub fn distances(self) -> u64 {
+        self.codes + self.vectors
+    }
+
+    /// The counterpart of the nodes that a graph index visits: clusters and codes.
+    pub fn nodes(self) -> u64 {
+        self.clusters + self.codes
+    }
+}
+
 /// A sans-I/O search: it selects clusters, scans the bytes the caller fetches, and selects more if too few rows matched.
 ///
 /// ```text
@@ -68,6 +106,7 @@ pub struct Search {
     n_probed: usize,
     /// Whether clusters without a match are skipped.
     skips_empty: bool,
+    work: SearchWork,
 }
 
 /// Clusters that are prefetched ahead of the one being scanned.
@@ -113,6 +152,7 @@ impl Search {
             stop: None,
             n_probed: 0,
             skips_empty: false,
+            work: SearchWork::default(),
         }
     }
 
@@ -363,6 +403,8 @@ impl Search {
             }
             if is_worth(&near) {
                 let cluster = near.cluster as usize;
+                self.work.clusters += 1;
+                self.work.codes += clusters.slots(cluster).len() as u64;
                 n_bytes += scan.cluster(near, clusters.slots(cluster), &bytes(cluster), matching);
             }
         }
@@ -381,6 +423,7 @@ impl Search {
             ..
         } = &mut self.indexes[index as usize];
         *is_done = true;
+        self.work.codes += places.len() as u64;
         let first_slot = clusters.slots(cluster).start;
         let centroid_distance =
             kernel::distance_squared(query.placed(), clusters.centroid(cluster));
@@ -394,6 +437,11 @@ impl Search {
                 }
             }
         }
+    }
+
+    /// The work so far.
+    pub fn work(&self) -> SearchWork {
+        self.work
     }
 
     /// Returns the candidates for exact reranking: every scanned row whose estimate may be among the nearest. There are at

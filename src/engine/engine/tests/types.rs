@@ -247,8 +247,6 @@ async fn sparse_vectors_come_back_sorted_and_rounded_and_are_no_filter_nor_order
         assert!(message.contains(part), "{message}");
     }
     write(&engine, rows(json!([{"id": 9, "s": many(1_024)}]))).await;
-    let message = refusal(&engine, rows(json!([{"id": 9, "other": {"a": 1}}]))).await;
-    assert!(message.contains("found object"), "{message}");
 }
 
 /// The terms of a document: a subset of twenty that varies by id.

@@ -68,6 +68,8 @@ pub struct CompactionReport {
     pub reason: Option<&'static str>,
     /// Deleted rows removed.
     pub removed_rows: u64,
+    /// Soft-deleted and expired documents deleted permanently.
+    pub purged_rows: u64,
     /// Segment count before the compaction.
     pub segments_before: u64,
     /// Segment count after the compaction.
@@ -226,6 +228,7 @@ pub(crate) async fn compact(
     Ok(CompactionReport {
         earlier: earlier.filter(|_| reason.is_none()),
         reason,
+        purged_rows: 0,
         removed_rows,
         segments_before: before,
         segments_after: namespace.view().state.segments.len() as u64,

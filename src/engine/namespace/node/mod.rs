@@ -21,6 +21,7 @@ use self::writable::WriteHealth;
 use super::dirty::DirtyNotes;
 use super::options::EngineOptions;
 use super::past::PastViews;
+use super::results::ResultCache;
 use crate::error::{Error, Result};
 use crate::format::{corrupt, path};
 use crate::lsm::{Segment, State};
@@ -103,6 +104,8 @@ pub(crate) struct NodeState {
     pub(crate) warming: Passes,
     /// Blocks of segments.
     pub(crate) cache: Arc<BlockCache>,
+    /// Responses to recent queries.
+    pub(crate) results: ResultCache,
     /// Triggered when the node drains. No background work starts after that.
     pub(crate) shutdown: Shutdown,
 }
@@ -122,6 +125,7 @@ impl NodeState {
             dirty: DirtyNotes::default(),
             quarantine: Quarantine::default(),
             unreadable: UnreadableNamespaces::default(),
+            results: ResultCache::new(options.result_cache_bytes, cache_metrics.clone()),
             cache: Arc::new(BlockCache::new(
                 Arc::clone(&bucket),
                 world.disk,

@@ -10,7 +10,7 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 
 /// Decoded values, keyed by object path. A path's content never changes.
-pub(super) struct ValueCache {
+pub(crate) struct ValueCache {
     capacity_bytes: u64,
     /// Logical clock: table accesses get even times, shortcut hits the odd times in between.
     clock: AtomicU64,
@@ -61,7 +61,7 @@ impl Entry {
 }
 
 impl ValueCache {
-    pub(super) fn new(capacity_bytes: u64) -> Self {
+    pub(crate) fn new(capacity_bytes: u64) -> Self {
         Self {
             capacity_bytes,
             clock: AtomicU64::new(0),
@@ -73,8 +73,12 @@ impl ValueCache {
         self.clock.fetch_add(2, Ordering::Relaxed) + 2
     }
 
-    pub(super) fn get<T: Any + Send + Sync>(&self, path: &str) -> Option<Arc<T>> {
+    pub(crate) fn get<T: Any + Send + Sync>(&self, path: &str) -> Option<Arc<T>> {
         self.table.lock().values.get(path)?.0.hit(self.tick())
+    }
+
+    pub(super) fn contains(&self, path: &str) -> bool {
+        self.table.lock().values.contains_key(path)
     }
 
     /// Looks up a value by shortcut, falling back to its path and recording a shortcut.
@@ -100,7 +104,7 @@ impl ValueCache {
 
     /// Inserts a value of size `bytes`. The newest value stays even if it exceeds the capacity; otherwise every use
     /// would reread it.
-    pub(super) fn insert<T: Any + Send + Sync>(&self, path: &Arc<str>, value: Arc<T>, bytes: u64) {
+    pub(crate) fn insert<T: Any + Send + Sync>(&self, path: &Arc<str>, value: Arc<T>, bytes: u64) {
         self.insert_with(Priority::Normal, path, value, bytes);
     }
 
@@ -139,7 +143,7 @@ impl ValueCache {
     }
 
     /// Evicts values under the prefix `path`, except those matching `kept`.
-    pub(super) fn remove_below(&self, path: &str, kept: impl Fn(&str) -> bool) {
+    pub(crate) fn remove_below(&self, path: &str, kept: impl Fn(&str) -> bool) {
         let mut table = self.table.lock();
         let table = &mut *table;
         let below = table
@@ -153,11 +157,11 @@ impl ValueCache {
         }
     }
 
-    pub(super) fn capacity_bytes(&self) -> u64 {
+    pub(crate) fn capacity_bytes(&self) -> u64 {
         self.capacity_bytes
     }
 
-    pub(super) fn used_bytes(&self) -> u64 {
+    pub(crate) fn used_bytes(&self) -> u64 {
         self.table.lock().used_bytes
     }
 }

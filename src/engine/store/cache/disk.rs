@@ -118,6 +118,10 @@ struct Backoff {
 }
 
 impl DiskTier {
+    pub(super) fn may_have(&self, key: &PartKey) -> bool {
+        self.disk.as_ref().is_some_and(|disk| disk.may_have(key))
+    }
+
     pub(super) fn new(disk: Option<Arc<dyn Disk>>, metrics: CacheMetrics) -> Self {
         Self {
             disk,

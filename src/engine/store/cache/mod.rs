@@ -33,13 +33,15 @@ mod flight;
 mod folder;
 mod memory;
 mod pieces;
+mod presence;
 mod share;
 mod source;
 #[cfg(test)]
 #[allow(clippy::single_range_in_vec_init, reason = "one range is asked for")]
 mod tests;
 
-use decoded::{Priority, ValueCache};
+use decoded::Priority;
+pub(crate) use decoded::ValueCache;
 use disk::DiskTier;
 use evict::RekeyedFiles;
 use flight::Flights;

@@ -57,6 +57,10 @@ pub struct CacheMetrics {
     pub missed_footers: IntCounter,
     hit_selections: IntCounter,
     missed_selections: IntCounter,
+    hit_results: IntCounter,
+    missed_results: IntCounter,
+    /// Memory used by the result cache.
+    pub result_bytes: IntGauge,
     /// Memory used by cached filter results.
     pub selection_bytes: IntGauge,
     /// Memory used by resident vector codes.
@@ -96,6 +100,11 @@ impl CacheMetrics {
             "Filter result lookups per segment: cached (hit), evaluated (missed).",
             &["outcome"],
         )?;
+        let results = registrar.counters(
+            "elacsym_cache_results_total",
+            "Result cache lookups: answered (hit), executed (missed).",
+            &["outcome"],
+        )?;
         let disk_reads = registrar.counters(
             "elacsym_cache_disk_reads_total",
             "Disk cache reads after a memory miss, by outcome.",
@@ -124,6 +133,12 @@ impl CacheMetrics {
             )?,
             disk_reads: DiskRead::ALL
                 .map(|outcome| disk_reads.with_label_values(&[outcome.label()])),
+            hit_results: results.with_label_values(&["hit"]),
+            missed_results: results.with_label_values(&["missed"]),
+            result_bytes: registrar.gauge(
+                "elacsym_cache_result_bytes",
+                "Memory used by cached query results.",
+            )?,
             hit_selections: selections.with_label_values(&["hit"]),
             missed_selections: selections.with_label_values(&["missed"]),
             selection_bytes: registrar.gauge(
@@ -160,6 +175,14 @@ impl CacheMetrics {
                 "Memory used by decoded segment footers.",
             )?,
         })
+    }
+
+    /// Records a lookup in the result cache.
+    pub fn observe_result(&self, is_hit: bool) {
+        match is_hit {
+            true => self.hit_results.inc(),
+            false => self.missed_results.inc(),
+        }
     }
 
     /// Records the outcome of a disk read.

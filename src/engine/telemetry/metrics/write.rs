@@ -5,11 +5,14 @@ use prometheus::{Histogram, IntCounter};
 use super::{Registrar, SECONDS_BUCKETS};
 use crate::error::Result;
 use crate::types::document::WriteOutcome;
+use crate::types::system::Purge;
 
 /// Write requests and their rows.
 #[derive(Debug)]
 pub struct WriteMetrics {
     upserts: IntCounter,
+    expired: IntCounter,
+    purged: IntCounter,
     deletes: IntCounter,
     upsert_seconds: Histogram,
     rows: [IntCounter; 3],
@@ -33,6 +36,14 @@ impl WriteMetrics {
                 .counter("elacsym_upserts_total", "Acknowledged writes with upserts.")?,
             deletes: registrar
                 .counter("elacsym_deletes_total", "Acknowledged writes with deletes.")?,
+            expired: registrar.counter(
+                "elacsym_expired_rows_total",
+                "Expired documents deleted permanently.",
+            )?,
+            purged: registrar.counter(
+                "elacsym_purged_rows_total",
+                "Soft-deleted documents deleted permanently.",
+            )?,
             upsert_seconds: registrar.histogram(
                 "elacsym_upsert_duration_seconds",
                 "Time until a write with upserts was durable.",
@@ -53,6 +64,14 @@ impl WriteMetrics {
         self.deletes
             .inc_by(u64::from(outcome.rows_deleted.is_some()));
         self.count_rows(outcome);
+    }
+
+    /// Counts the documents of a purge.
+    pub fn count_purged(&self, purge: Purge, n_rows: u64) {
+        match purge {
+            Purge::Expired(_) => self.expired.inc_by(n_rows),
+            Purge::SoftDeleted => self.purged.inc_by(n_rows),
+        }
     }
 
     /// Counts the rows of a commit.

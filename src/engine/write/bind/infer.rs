@@ -8,10 +8,10 @@ use crate::types::document::{Document, RawValue};
 use crate::types::{AttributeType, NamespaceSchema, RowSet, ScalarType, VectorElement, schema};
 
 /// The only attribute name that is inferred as a vector.
-const VECTOR: &str = "vector";
+pub(super) const VECTOR: &str = "vector";
 
 /// Attributes inferred as integers or integer lists from the current request. A later float in the request widens them.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct Integers(RowSet<Arc<str>>);
 
 /// Adds unknown attributes to the schema, and infers the element type of lists that were empty so far. Mismatches in later values

@@ -3,21 +3,26 @@
 //! Must not know: stored data, sequences, JSON. Read `schema.rs` first, then `rows.rs`.
 
 mod condition;
+mod expiry;
 mod infer;
+mod nested;
+mod normalize;
 mod rows;
 mod schema;
+mod validator;
 
 use arrow_array::RecordBatch;
 
 pub use condition::BoundCondition;
 pub use schema::{bind_schema, lists_to_cast};
+pub(super) use validator::Validator;
 
 use crate::error::{Error, Fact, Result};
 use crate::filter::{self, BoundFilter};
 use crate::rows::{Cast, PatchedAttribute, raw};
 use crate::types::condition::Condition;
 use crate::types::document::{Document, RawValue, WriteBatch};
-use crate::types::{AttrId, DocId, IdKind, NamespaceSchema, RowSet};
+use crate::types::{AttrId, DocId, IdKind, NamespaceSchema, RowSet, Timestamp};
 
 /// A write that is fully validated against its resulting schema.
 #[derive(Debug, Clone)]
@@ -26,6 +31,8 @@ pub struct BoundWrite {
     pub schema: NamespaceSchema,
     /// Whether the write changes the schema.
     pub schema_changed: bool,
+    /// The write in stored form, if that differs from the request.
+    pub normalized: Option<Box<WriteBatch>>,
     /// The ids of the upserts, in order.
     pub ids: Vec<DocId>,
     /// The upserted rows, in the layout of `schema`.
@@ -61,13 +68,15 @@ pub struct BoundPatches {
     pub given: Vec<PatchedAttribute>,
 }
 
-/// Binds a write to the schema of its namespace. On error, no part of the write may be applied.
+/// Binds a write to the schema of its namespace. Lifetimes start at `now`. On error, no part of the write may be applied.
 ///
 /// Errors: `InvalidRequest` for everything the schema or a limit forbids; messages name the attribute,
 /// what was expected and found, and the row by index and id.
-pub fn bind(current: &NamespaceSchema, write: &WriteBatch) -> Result<BoundWrite> {
+pub fn bind(current: &NamespaceSchema, write: &WriteBatch, now: Timestamp) -> Result<BoundWrite> {
     check_parts(write)?;
     let mut grown = schema::declare(current, write.schema.as_ref(), write.casts_lists)?;
+    let normalized = normalize::write(&mut grown, write, now)?;
+    let write = normalized.as_deref().unwrap_or(write);
     let casts = casts(current, &grown, write);
     let ids = bind_ids(&mut grown, write)?;
     let mut integers = infer::Integers::default();
@@ -81,7 +90,9 @@ pub fn bind(current: &NamespaceSchema, write: &WriteBatch) -> Result<BoundWrite>
         (PATCH_BY_FILTER, by_filter.as_slice()),
     ] {
         infer::infer(&mut grown, what, patches, &mut integers)?;
-        refuse_vectors(&grown, what, patches)?;
+        if !write.is_derived {
+            refuse_vectors(&grown, what, patches)?;
+        }
     }
     let metric = write.metric_for(&grown);
     schema::settle(current, &mut grown, write.schema.as_ref(), metric)?;
@@ -118,6 +129,7 @@ pub fn bind(current: &NamespaceSchema, write: &WriteBatch) -> Result<BoundWrite>
         patch_condition: condition(&write.patch_condition, write.patches.first())?,
         delete_condition: condition(&write.delete_condition, None)?,
         schema: grown,
+        normalized,
     })
 }
 
@@ -185,7 +197,7 @@ fn casts(current: &NamespaceSchema, grown: &NamespaceSchema, write: &WriteBatch)
     lists.filter_map(cast).collect()
 }
 
-/// Rejects patches to vectors, which only an upsert can replace.
+/// Rejects patches to vectors, as turbopuffer does. Operations on single documents allow them.
 fn refuse_vectors(schema: &NamespaceSchema, what: &str, patches: &[Document]) -> Result<()> {
     let vectors: Vec<&str> = schema.vectors().iter().map(|(name, _)| *name).collect();
     if vectors.is_empty() {

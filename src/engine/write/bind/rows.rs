@@ -50,7 +50,7 @@ pub(super) fn build(
     documents: &[Document],
     ids: Vec<DocId>,
 ) -> Result<(Vec<DocId>, RecordBatch)> {
-    build_rows(schema, UPSERT, documents, ids, None)
+    build_rows(schema, UPSERT, documents, ids, None)?.finish()
 }
 
 /// Like `build`, for patches: also returns the attributes that each sets, and requires no vectors.
@@ -61,7 +61,7 @@ pub(super) fn build_patches(
     ids: Vec<DocId>,
 ) -> Result<(Vec<DocId>, RecordBatch, Vec<PatchedAttribute>)> {
     let mut given = BTreeMap::new();
-    let (ids, rows) = build_rows(schema, what, patches, ids, Some(&mut given))?;
+    let (ids, rows) = build_rows(schema, what, patches, ids, Some(&mut given))?.finish()?;
     let given = given.into_iter();
     let given = given
         .map(|(attr, rows)| PatchedAttribute { attr, rows })
@@ -70,13 +70,13 @@ pub(super) fn build_patches(
 }
 
 /// `given` collects the rows that set each attribute; `None` for upserts.
-fn build_rows(
+pub(super) fn build_rows(
     schema: &NamespaceSchema,
     what: &str,
     documents: &[Document],
     ids: Vec<DocId>,
     mut given: Option<&mut BTreeMap<AttrId, Vec<u32>>>,
-) -> Result<(Vec<DocId>, RecordBatch)> {
+) -> Result<RowsBuilder> {
     let targets: RowMap<&str, ColumnTarget> = layout::attributes_in_order(schema)
         .into_iter()
         .enumerate()
@@ -150,7 +150,7 @@ fn build_rows(
         }
         rows.end_row(id);
     }
-    rows.finish()
+    Ok(rows)
 }
 
 /// Adds one cell; returns its logical bytes.

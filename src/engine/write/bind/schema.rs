@@ -1,10 +1,11 @@
 //! A request's schema declarations: attributes, their options, the id kind and the metric.
 
+use super::nested;
 use crate::error::{Error, Result};
 use crate::types::document::{AttributeSpec, SchemaSpec};
 use crate::types::{
     AttrId, AttributeSchema, AttributeType, DistanceMetric, FullText, NamespaceSchema, ScalarType,
-    Tokenizer, schema,
+    Tokenizer, schema, system,
 };
 
 /// Binds schema declarations alone, as a schema update without documents does.
@@ -67,7 +68,12 @@ pub(super) fn declare(
     for (name, _) in lists_to_cast(current, spec).filter(|_| casts) {
         grown.attributes.remove(name);
     }
-    for (name, attribute) in &spec.attributes {
+    // Copied and inferred schemas mention the expiry, whose type is fixed.
+    for (name, attribute) in spec
+        .attributes
+        .iter()
+        .filter(|(name, _)| !system::is_expiry_field(name))
+    {
         declare_one(&mut grown, name, attribute)?;
     }
     Ok(grown)
@@ -76,13 +82,24 @@ pub(super) fn declare(
 /// Drops an attribute. Its id is never reused, so stored values stay unreachable even if the name is added again. Dropping a
 /// missing attribute succeeds, which keeps retries idempotent.
 fn drop_one(grown: &mut NamespaceSchema, name: &str) -> Result<()> {
-    let attribute = grown.get(name);
-    if attribute.is_some_and(|attribute| attribute.kind.is_vector()) {
+    if system::is_attribute(name) {
+        return Err(Error::invalid(format!(
+            "system attribute `{name}` cannot be dropped: patch it to null instead"
+        )));
+    }
+    let nesting = grown.nesting.clone();
+    let is_dropped = |other: &str| nesting.covers(name, other);
+    if let Some((name, _)) = grown
+        .vectors()
+        .into_iter()
+        .find(|(vector, _)| is_dropped(vector))
+    {
         return Err(Error::invalid(format!(
             "vector attribute `{name}` cannot be dropped: the first write with vectors fixed them"
         )));
     }
-    grown.attributes.remove(name);
+    grown.attributes.retain(|other, _| !is_dropped(other));
+    grown.nesting.0.retain(|other, _| !is_dropped(other));
     Ok(())
 }
 
@@ -196,6 +213,7 @@ pub(super) fn settle(
     metric: Option<DistanceMetric>,
 ) -> Result<()> {
     check_vectors_fixed(current, grown)?;
+    nested::check_paths(grown)?;
     let mut wanted = metric;
     let declared = spec.into_iter().flat_map(|spec| &spec.attributes);
     for (name, attribute) in declared {

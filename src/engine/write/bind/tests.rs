@@ -2,14 +2,18 @@ mod limits;
 
 use std::sync::Arc;
 
-use super::{bind, bind_schema};
-use crate::error::ErrorKind;
+use super::{BoundWrite, bind_schema};
+use crate::error::{ErrorKind, Result};
 use crate::filter::raw;
 use crate::rows::{RowsBuilder, concat, row_bytes, take_rows, value_at, vector_nulls, vectors};
 use crate::types::document::{AttributeSpec, Document, RawValue, SchemaSpec, WriteBatch};
 use crate::types::{
     AttributeType, DistanceMetric, DocId, IdKind, NamespaceSchema, Timestamp, Value,
 };
+
+fn bind(schema: &NamespaceSchema, write: &WriteBatch) -> Result<BoundWrite> {
+    super::bind(schema, write, Timestamp(0))
+}
 
 fn spec(attributes: &[(&str, &str)]) -> SchemaSpec {
     SchemaSpec {
@@ -218,7 +222,11 @@ fn write_that_does_not_fit_is_refused_by_name() {
             &[],
             "found array of array",
         ),
-        (r#"[{"id":1,"a":{}}]"#.into(), &[], "found object"),
+        (
+            r#"[{"id":1,"a":{}}]"#.into(),
+            &[("a", "int")],
+            "found object",
+        ),
         (
             r#"[{"id":1,"a":[]},{"id":2,"a":1}]"#.into(),
             &[],

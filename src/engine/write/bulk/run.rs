@@ -151,7 +151,7 @@ impl Run {
                 )
             });
             Document {
-                id: raw_id(id),
+                id: rows::raw::of_id(id),
                 attributes: values
                     .filter(|(_, value)| *value != RawValue::Null)
                     .collect(),
@@ -160,20 +160,13 @@ impl Run {
         WriteBatch {
             upserts: batch.ids.iter().enumerate().map(document).collect(),
             has_upserts: true,
+            is_derived: true,
             // A namespace that was deleted meanwhile would come back without its schema.
             create_namespace: Some(false),
             bytes: batch.memory_bytes as usize,
             author: self.author.clone(),
             ..WriteBatch::default()
         }
-    }
-}
-
-fn raw_id(id: &DocId) -> RawValue {
-    match id {
-        DocId::Uint(id) => raw(&Value::Uint(*id)),
-        DocId::Uuid(id) => raw(&Value::Uuid(*id)),
-        DocId::String(id) => RawValue::String(Arc::from(&**id)),
     }
 }
 

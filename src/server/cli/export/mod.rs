@@ -72,6 +72,10 @@ async fn all(client: &Client, name: &NamespaceName, args: &ExportArgs) -> Result
     if let Some(filter) = &args.filter {
         body["filters"] = json!(filter);
     }
+    // Columns are named by path. Older servers know neither the option nor objects.
+    if !matches!(output, ExportWriter::Lines(_)) && schema.keys().any(|name| name.contains('.')) {
+        body["flatten"] = json!(true);
+    }
     let mut n_rows = 0;
     loop {
         let mut page = client.ask("POST", &path, Some(&body)).await?;

@@ -271,6 +271,7 @@ impl Loader<'_> {
             upserts: documents.drain(..n_rows).collect(),
             has_upserts: true,
             bytes,
+            ttl_seconds: self.options.ttl_seconds,
             author: self.author.clone(),
             ..declared.clone()
         });

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::super::dto::schema::parse_schema_body;
-use super::super::extension::{Parameters, flag_of, known_only};
+use super::super::extension::{Parameters, flag_of, known_only, metric_of, seconds_of};
 use crate::error::{Error, Result};
 use crate::files::Names;
 use crate::runtime::Meter;
@@ -11,7 +11,9 @@ use crate::types::DistanceMetric;
 use crate::types::document::SchemaSpec;
 
 /// The accepted parameter names.
-const KNOWN: [&str; 12] = [
+const KNOWN: [&str; 14] = [
+    "ttl_seconds",
+    "nested",
     "on_error",
     "id",
     "vector",
@@ -38,6 +40,9 @@ pub(super) struct LoadOptions {
     pub(super) day_first: Option<bool>,
     pub(super) schema: SchemaSpec,
     pub(super) metric: Option<DistanceMetric>,
+    pub(super) ttl_seconds: Option<u64>,
+    /// Whether objects in JSON input stay objects, instead of becoming attributes with dotted names.
+    pub(super) is_nested: bool,
     /// Whether to only preview the first rows.
     pub(super) is_dry: bool,
     /// The format; overrides the content type.
@@ -91,11 +96,9 @@ impl LoadOptions {
                     });
                 }
                 "schema" => options.schema = parse_schema_body(value.as_bytes(), meter)?,
-                "distance_metric" => {
-                    let metric = DistanceMetric::parse(&value);
-                    let names = DistanceMetric::ALL.map(DistanceMetric::name).join(", ");
-                    options.metric = Some(metric.ok_or_else(|| expected(&names))?);
-                }
+                "distance_metric" => options.metric = Some(metric_of(&name, &value)?),
+                "ttl_seconds" => options.ttl_seconds = Some(seconds_of(&name, &value)?),
+                "nested" => options.is_nested = flag_of(&name, &value)?,
                 "format" => options.format = Some(value),
                 _ => options.is_dry = flag_of(&name, &value)?,
             }

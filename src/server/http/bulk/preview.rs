@@ -12,8 +12,8 @@ use crate::files::Piece;
 use crate::http::dto::load::LoadPreview;
 use crate::http::dto::namespace::schema_view;
 use crate::runtime::clock::within_ms;
-use crate::types::NamespaceSchema;
 use crate::types::document::{Document, RawValue, WriteBatch};
+use crate::types::{NamespaceSchema, Timestamp};
 
 /// Documents that a dry run shows.
 const SHOWN_ROWS: usize = 3;
@@ -37,7 +37,8 @@ impl Loader<'_> {
             .unwrap_or_default();
         let declared = self.declare(&source, &mut piece);
         let (schema, skips) = (self.schema.clone(), self.options.skips);
-        let work = move || validate(&schema, declared, piece, skips);
+        let now = self.state.clock.now();
+        let work = move || validate(&schema, declared, piece, skips, now);
         Ok(self.state.compute.run(work).await??)
     }
 }
@@ -58,11 +59,12 @@ fn validate(
     mut batch: WriteBatch,
     mut piece: Piece,
     skips: bool,
+    now: Timestamp,
 ) -> Result<LoadPreview> {
     piece.drop_replaced();
     (batch.has_upserts, batch.upserts) = (true, piece.documents);
     let schema = loop {
-        let error = match bind(schema, &batch) {
+        let error = match bind(schema, &batch, now) {
             Ok(bound) => break bound.schema,
             Err(error) => error,
         };

@@ -66,6 +66,8 @@ enum Reader {
         names: Names,
         /// The number of the next document, if documents without an id are numbered.
         next_number: Option<u64>,
+        /// Whether objects are kept instead of flattened.
+        is_nested: bool,
     },
     Table(Box<Table>),
     Vectors(Vectors),
@@ -115,6 +117,7 @@ impl Source {
                 texts: None,
                 names: options.names.clone(),
                 next_number: (options.numbered && options.names.id.is_none()).then_some(1),
+                is_nested: options.is_nested,
             },
             Format::Table => Reader::Table(Box::new(Table::new(TableOptions {
                 names: options.names.clone(),
@@ -231,6 +234,7 @@ impl Source {
                 texts,
                 names,
                 next_number,
+                is_nested,
             } => {
                 if texts.is_none() {
                     *texts = splitter.piece(self.is_read)?;
@@ -239,8 +243,9 @@ impl Source {
                     return Ok(None);
                 };
                 let types = &self.types;
-                let is_sparse = |name: &str| types.get(name) == Some(&AttributeType::Sparse);
-                let piece = parse_texts(waiting, names, *next_number, &is_sparse, &meter)?;
+                let keeps_object =
+                    |name: &str| *is_nested || types.get(name) == Some(&AttributeType::Sparse);
+                let piece = parse_texts(waiting, names, *next_number, &keeps_object, &meter)?;
                 *next_number = next_number.map(|number| number + waiting.lines.len() as u64);
                 let digest = self.is_keyed.then(|| half_digest(&waiting.list));
                 let bytes = waiting.list.len();

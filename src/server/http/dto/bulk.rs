@@ -27,7 +27,7 @@ pub(in crate::http) fn parse_texts(
     texts: &RawDocuments,
     names: &ColumnNames,
     first_number: Option<u64>,
-    is_sparse: &dyn Fn(&str) -> bool,
+    keeps_object: &dyn Fn(&str) -> bool,
     meter: &Meter,
 ) -> Result<Piece> {
     let id = names.id.as_deref().unwrap_or("id");
@@ -61,10 +61,12 @@ pub(in crate::http) fn parse_texts(
         }
     }
     for document in &mut piece.documents {
-        if let Some(name) = flatten(document, names, is_sparse)
+        if let Some(name) = flatten(document, names, keeps_object)
             && piece.notes.is_empty()
         {
-            let note = format!("nested objects were flattened into attributes such as `{name}`");
+            let note = format!(
+                "nested objects were flattened into attributes such as `{name}`; the option `nested` keeps them"
+            );
             piece.notes.push(note);
         }
     }
@@ -102,7 +104,7 @@ fn parse_one(text: &[u8], id: &str, first_number: Option<u64>, meter: &Meter) ->
 fn flatten(
     document: &mut Document,
     names: &ColumnNames,
-    is_sparse: &dyn Fn(&str) -> bool,
+    keeps_object: &dyn Fn(&str) -> bool,
 ) -> Option<Arc<str>> {
     let is_flat = |(name, value): &(Arc<str>, RawValue)| {
         !names.renamed.contains_key(&**name) && !matches!(value, RawValue::Object(_))
@@ -116,12 +118,12 @@ fn flatten(
         match value {
             RawValue::Object(entries) if &*name == ATTRIBUTES => {
                 for (name, value) in entries {
-                    unfold(names.of(&name), value, is_sparse, &mut flat);
+                    unfold(names.of(&name), value, keeps_object, &mut flat);
                 }
             }
             value => {
-                let is_object = matches!(value, RawValue::Object(_)) && !is_sparse(&name);
-                unfold(names.of(&name), value, is_sparse, &mut flat);
+                let is_object = matches!(value, RawValue::Object(_)) && !keeps_object(&name);
+                unfold(names.of(&name), value, keeps_object, &mut flat);
                 let last = flat.last().filter(|_| is_object);
                 made = last.map(|(name, _)| Arc::clone(name)).or(made);
             }
@@ -134,14 +136,14 @@ fn flatten(
 fn unfold(
     name: Arc<str>,
     value: RawValue,
-    is_sparse: &dyn Fn(&str) -> bool,
+    keeps_object: &dyn Fn(&str) -> bool,
     flat: &mut Vec<(Arc<str>, RawValue)>,
 ) {
     match value {
-        RawValue::Object(entries) if !is_sparse(&name) => {
+        RawValue::Object(entries) if !keeps_object(&name) => {
             for (inner, value) in entries {
                 let name = Arc::from(format!("{name}.{inner}"));
-                unfold(name, value, is_sparse, flat);
+                unfold(name, value, keeps_object, flat);
             }
         }
         value => flat.push((name, value)),

@@ -66,6 +66,23 @@ impl FromJson<'_> for usize {
     }
 }
 
+/// A lifetime in seconds.
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline, extend("minimum" = 1)))]
+pub(super) struct Ttl(pub(super) u64);
+
+impl FromJson<'_> for Ttl {
+    fn from_json(path: &str, value: &Value) -> Result<Self> {
+        // Python's `timedelta.total_seconds()` is a float.
+        match f64::from_json(path, value)? {
+            seconds if seconds > 0.0 => Ok(Self(seconds.ceil() as u64)),
+            _ => Err(invalid(
+                path,
+                format!("expected seconds above 0, or null for no expiry, found {value}"),
+            )),
+        }
+    }
+}
+
 /// A boolean, or a more specific value.
 #[cfg_attr(
     test,

@@ -5,7 +5,8 @@ use serde_json::Value;
 
 use super::fields::{Explicit, FromJson, Object, object};
 use super::json::{invalid, parse_object, wrong_type};
-use crate::engine::{Compaction, CompactionReport};
+use crate::engine::Compaction;
+use crate::engine::CompactionReport;
 use crate::error::Result;
 use crate::runtime::Meter;
 use crate::types::settings::{MergeSettingsChange, SettingsChange};
@@ -21,6 +22,8 @@ object! {
         min_deleted_ratio: Explicit<Option<Percent>>,
         /// Minimum number of deleted rows for a segment to be rewritten.
         min_deleted_records: Explicit<Option<WholeNumber>>,
+        /// Whether maintenance purges soft-deleted documents once they reach either minimum. Defaults to false.
+        purge_soft_deleted: Explicit<Option<bool>>,
     }
 }
 
@@ -31,6 +34,7 @@ pub(in crate::http) fn parse_compaction(body: &[u8], meter: &Meter) -> Result<Se
     let update = CompactionUpdate::read("", &parse_object(body, meter)?)?;
     let merging = MergeSettingsChange {
         enabled: update.enabled.0,
+        purge_soft_deleted: update.purge_soft_deleted.0,
         max_segments: update.max_segments.0.map(|new| new.map(|count| count.0)),
         dead_rows: update
             .min_deleted_records
@@ -116,8 +120,10 @@ pub(in crate::http) struct FlushReply {
 pub(in crate::http) struct CompactionReply {
     /// Duration in milliseconds.
     duration_ms: u64,
-    /// The reason for merging; null if nothing was merged.
-    reason: Option<&'static str>,
+    /// Number of soft-deleted and expired documents deleted permanently.
+    purged_count: u64,
+    /// The reason for the first merge, or why none ran: `purged`, `already_merged` or `not_needed`.
+    reason: &'static str,
     /// Number of deleted rows reclaimed.
     removed_count: u64,
     /// Number of segments afterwards.
@@ -126,7 +132,7 @@ pub(in crate::http) struct CompactionReply {
     segments_before: u64,
     /// Always `OK`.
     status: &'static str,
-    /// Whether this request merged any segments.
+    /// Whether this request merged segments or purged documents.
     triggered: bool,
 }
 
@@ -136,8 +142,15 @@ impl From<&CompactionReport> for CompactionReply {
         let earlier = report.earlier.as_ref();
         Self {
             duration_ms: report.duration_ms,
-            reason: report.reason.or(earlier.map(|_| "already_merged")),
-            removed_count: report.removed_rows + earlier.map_or(0, |earlier| earlier.removed_rows),
+            reason: report
+                .reason
+                .or(earlier.map(|_| "already_merged"))
+                .unwrap_or("not_needed"),
+            purged_count: report.purged_rows,
+            // A purged document that never left the tail needs no merge.
+            removed_count: report
+                .purged_rows
+                .max(report.removed_rows + earlier.map_or(0, |earlier| earlier.removed_rows)),
             segments_after: report.segments_after,
             segments_before: report.segments_before,
             status: "OK",
@@ -193,12 +206,15 @@ pub(in crate::http) struct CompactionConfig {
     min_deleted_ratio: f64,
     /// Minimum number of deleted rows for a segment to be rewritten.
     min_deleted_records: u64,
+    /// Whether maintenance purges soft-deleted documents once they reach either minimum.
+    purge_soft_deleted: bool,
 }
 
-impl From<&Compaction> for CompactionConfig {
-    fn from(compaction: &Compaction) -> Self {
+impl CompactionConfig {
+    pub(in crate::http) fn new(compaction: &Compaction, purge_soft_deleted: bool) -> Self {
         let policy = compaction.policy;
         Self {
+            purge_soft_deleted,
             enabled: compaction.enabled,
             max_segments: policy.max_segments,
             min_deleted_ratio: policy.dead_percent as f64 / 100.0,
@@ -225,6 +241,7 @@ mod tests {
             max_segments: Some(Some(4)),
             dead_rows: None,
             dead_percent: Some(Some(7)),
+            purge_soft_deleted: None,
         };
         assert_eq!(found.expect("it is legal"), expected);
         let found = parse(r#"{"enabled": null, "min_deleted_records": null}"#);
@@ -262,7 +279,7 @@ mod tests {
                 dead_percent: Some(percent_set),
                 ..MergeSettings::default()
             };
-            let view = CompactionConfig::from(&Compaction::default().of(&merging));
+            let view = CompactionConfig::new(&Compaction::default().of(&merging), false);
             let view = serde_json::json!(view);
             assert_eq!(view["max_segments"], 7);
             assert_eq!(view["enabled"], true);

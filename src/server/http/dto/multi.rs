@@ -144,9 +144,9 @@ fn parse_fuse(multi: &MultiQuery<'_>, asks: &[Subquery]) -> Result<Option<Fuse>>
             ))),
         };
     };
-    let rows = asks.iter().map(|ask| match ask {
+    let rows = asks.iter().map(|ask| match ask.base() {
         Subquery::Rows(query) => query.limit,
-        Subquery::Totals(_) | Subquery::Recall(_) => 0,
+        _ => 0,
     });
     let largest = rows.max().unwrap_or(0);
     // Fusion rejects an excessive offset.
@@ -198,9 +198,13 @@ fn by_scores(fusion: &ScoreFusion<'_>, asks: &[Subquery]) -> Result<(FuseBy, Vec
     if !(0.0..=1.0).contains(&number) {
         return Err(invalid(at, format!("expected 0 to 1, found {number}")));
     }
-    let is_scored = |ask: &Subquery| match ask {
-        Subquery::Rows(query) => matches!(query.rank_by, RankBy::Vector { .. } | RankBy::Score(_)),
-        Subquery::Totals(_) | Subquery::Recall(_) => false,
+    let is_scored = |ask: &Subquery| match ask.base() {
+        Subquery::Rows(query) => match query.rank_by {
+            RankBy::Vector { .. } | RankBy::Score(_) => true,
+            RankBy::Id => matches!(ask, Subquery::Search(query) if query.search.is_some()),
+            RankBy::Order(_) => false,
+        },
+        _ => false,
     };
     if asks.len() != 2 || !asks.iter().all(is_scored) {
         return Err(invalid(

@@ -10,7 +10,7 @@ use super::full_text::FullTextConfig;
 use crate::engine::describe::{Description, NamespacePage};
 use crate::error::{Error, Result};
 use crate::types::{
-    AttributeSchema, AttributeType, DistanceMetric, NamespaceName, NamespaceSchema,
+    AttributeSchema, AttributeType, DistanceMetric, NamespaceName, NamespaceSchema, system,
 };
 
 /// Default page size.
@@ -104,7 +104,10 @@ fn attribute_configs(schema: &NamespaceSchema) -> BTreeMap<String, AttributeConf
         ..AttributeConfig::default()
     });
     let id = id.map(|config| ("id".to_owned(), config));
-    let attributes = schema.attributes.iter();
+    let attributes = schema
+        .attributes
+        .iter()
+        .filter(|(name, _)| *name != system::DELETED_AT);
     let attributes = attributes.map(|(name, attribute)| (name.clone(), attribute.into()));
     id.into_iter().chain(attributes).collect()
 }

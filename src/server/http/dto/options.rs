@@ -21,6 +21,8 @@ object! {
         pub(super) as_of: Optional<'a, AsOfSeq>,
         /// The encoding of returned vectors. Defaults to `float`.
         pub(super) vector_encoding: Optional<'a, Keyword<VectorEncoding>>,
+        /// Whether to return nested attributes under their paths, such as `address.city`, instead of as objects.
+        pub(super) flatten: Optional<'a, bool>,
         /// Whether to skip unreadable segments instead of failing.
         pub(super) allow_degraded: Optional<'a, bool>,
         /// Forces a search plan, for comparisons. Defaults to the cheapest.

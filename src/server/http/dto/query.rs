@@ -2,14 +2,18 @@
 
 use std::sync::Arc;
 
+use serde_json::{Map, Value};
+
 use super::common::{BoolOr, VectorEncoding};
 use super::fields::{Object, given};
 use super::json::{invalid, parse_object};
 use super::multi::parse_multi;
 use super::options::{AsOfSeq, QueryOptions};
 use super::subquery::{CursorText, SingleQuery, reject_unknown};
+use super::views::RowFormat;
 use crate::error::Result;
 use crate::query::cursor::Cursor;
+use crate::query::reply::QueryResponse;
 use crate::query::request::{AsOf, Consistency, Paging, QueryRequest};
 use crate::runtime::Meter;
 
@@ -33,6 +37,17 @@ pub(in crate::http) struct AnswerForm {
     pub(in crate::http) is_multi: bool,
     /// The fingerprint that ties cursors to this query; `None` without pagination.
     pub(in crate::http) pages_of: Option<u64>,
+    /// Whether nested attributes are returned under their paths.
+    pub(in crate::http) is_flat: bool,
+}
+
+impl AnswerForm {
+    pub(super) fn row_format(self, response: &QueryResponse) -> RowFormat<'_> {
+        RowFormat {
+            encoding: self.encoding,
+            nesting: (!self.is_flat).then_some(&response.nesting),
+        }
+    }
 }
 
 /// Parses the body of a query.
@@ -40,19 +55,23 @@ pub(in crate::http) struct AnswerForm {
 /// Errors: `InvalidRequest` for invalid JSON, invalid values or unsupported features; `Malformed` for a wrong shape; the meter's
 /// error if memory is short.
 pub(in crate::http) fn parse_query(body: &[u8], meter: &Meter) -> Result<QueryBody> {
-    let entries = parse_object(body, meter)?;
-    let (query, unknown) = SingleQuery::read_known("", &entries)?;
+    query_of(&parse_object(body, meter)?)
+}
+
+/// Like [`parse_query`], for the fields of a body.
+pub(super) fn query_of(entries: &Map<String, Value>) -> Result<QueryBody> {
+    let (query, unknown) = SingleQuery::read_known("", entries)?;
     let options = &query.options;
     let consistency = options.consistency.get()?;
     let consistency = consistency.map_or(Consistency::Strong, |level| level.0);
     let allow_degraded = options.allow_degraded.get()?.unwrap_or(false);
     let page = parse_paging(&query)?;
     let as_of = parse_as_of(options, page.cursor.as_ref())?;
-    let is_multi = given(&entries, "queries").is_some();
+    let is_multi = given(entries, "queries").is_some();
     let (asks, fuse) = if is_multi {
-        parse_multi(&entries, consistency, allow_degraded)?
+        parse_multi(entries, consistency, allow_degraded)?
     } else {
-        reject_unknown(unknown, &entries)?;
+        reject_unknown(unknown, entries)?;
         let subquery = query.to_subquery(consistency, allow_degraded, page.paging())?;
         (vec![subquery], None)
     };
@@ -65,6 +84,7 @@ pub(in crate::http) fn parse_query(body: &[u8], meter: &Meter) -> Result<QueryBo
                 .map_or(VectorEncoding::Float, |encoding| encoding.0),
             is_multi,
             pages_of: page.pages_of,
+            is_flat: options.flatten.get()?.unwrap_or(false),
         },
         asked: QueryRequest {
             asks,

@@ -8,7 +8,7 @@ use super::json::{invalid, parse_object};
 use super::options::TargetRecall;
 use super::rank::Ranking;
 use super::reply::encode;
-use super::views::Rows;
+use super::views::{RowFormat, Rows};
 use crate::error::{Error, Result};
 use crate::query::reply::{QueryResponse, RecallReport, SubqueryResult};
 use crate::query::request::{Consistency, QueryRequest, RankBy, Recall, Subquery};
@@ -109,13 +109,16 @@ pub(in crate::http) fn encode_recall(answers: &QueryResponse) -> Result<Vec<u8>>
 }
 
 fn view(report: &RecallReport) -> RecallReply<'_> {
-    let encoding = VectorEncoding::Float;
+    let format = RowFormat {
+        encoding: VectorEncoding::Float,
+        nesting: None,
+    };
     let truth = report.truth.as_ref().map(|truth| {
         let searches = truth.iter().map(|search| GroundTruth {
             query_vector: &search.vector,
             nearest_neighbors: Rows {
                 rows: &search.nearest,
-                encoding,
+                format,
             },
         });
         searches.collect()

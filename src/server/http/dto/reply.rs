@@ -2,8 +2,8 @@
 
 use serde::Serialize;
 
-use super::common::VectorEncoding;
 use super::query::AnswerForm;
+use super::search::SearchReply;
 use super::views::{GroupsView, Rows, TotalsView};
 use crate::error::{Error, Result};
 use crate::query::reply::{ComputedValue, Coverage, QueryResponse, Row, SubqueryResult};
@@ -48,13 +48,27 @@ struct QueryResult<'a> {
     /// Keys and aggregates of each group, for a query with `group_by`.
     #[serde(skip_serializing_if = "Option::is_none")]
     aggregation_groups: Option<GroupsView<'a>>,
+    #[serde(flatten)]
+    report: SearchReply<'a>,
 }
 
 impl<'a> QueryResult<'a> {
-    fn new(found: &'a SubqueryResult, encoding: VectorEncoding) -> Self {
-        let mut result = Self::default();
+    /// The result with index `at`; without `with_rows`, all of it but rows and groups.
+    fn new(answers: &'a QueryResponse, at: usize, form: AnswerForm, with_rows: bool) -> Self {
+        let mut result = Self {
+            report: answers
+                .reports
+                .get(at)
+                .map(SearchReply::from)
+                .unwrap_or_default(),
+            ..Self::default()
+        };
+        let (Some(found), format) = (answers.found.get(at), form.row_format(answers)) else {
+            return result;
+        };
         match found {
-            SubqueryResult::Rows(rows) => result.rows = Some(Rows { rows, encoding }),
+            SubqueryResult::Rows(_) | SubqueryResult::Groups { .. } if !with_rows => {}
+            SubqueryResult::Rows(rows) => result.rows = Some(Rows { rows, format }),
             SubqueryResult::Totals(totals) => result.aggregations = Some(TotalsView(totals)),
             SubqueryResult::Groups {
                 keys,
@@ -105,7 +119,7 @@ pub(super) struct QueryBilling {
 /// Timings and I/O of a query.
 #[derive(Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-struct Performance {
+pub(super) struct Performance {
     /// Fraction of bytes read from the memory or disk cache.
     cache_hit_ratio: f64,
     /// The main source of the bytes read: memory (`hot`), either cache (`warm`) or the object store (`cold`).
@@ -136,6 +150,8 @@ struct Performance {
     segments_searched: u64,
     /// Number of segments skipped because they cannot match.
     segments_pruned: u64,
+    /// Whether the result came from the result cache.
+    result_cached: bool,
 }
 
 #[derive(Serialize)]
@@ -151,7 +167,7 @@ enum Temperature {
 const HOT_SHARE: f64 = 0.99;
 
 impl Performance {
-    fn new(coverage: &Coverage, elapsed_ms: u64) -> Self {
+    pub(super) fn new(coverage: &Coverage, elapsed_ms: u64) -> Self {
         Self {
             cache_hit_ratio: share(coverage.memory_bytes + coverage.disk_bytes, coverage),
             cache_temperature: temperature(coverage),
@@ -168,6 +184,7 @@ impl Performance {
             unindexed_rows: coverage.unindexed_rows,
             segments_searched: coverage.segments_searched,
             segments_pruned: coverage.segments_pruned,
+            result_cached: coverage.is_cached,
         }
     }
 }
@@ -197,29 +214,41 @@ pub(in crate::http) fn encode_query(
     form: AnswerForm,
     elapsed_ms: u64,
 ) -> Result<Vec<u8>> {
-    let found = answers.found.iter();
-    let mut results = found.map(|found| QueryResult::new(found, form.encoding));
-    let (result, results) = match form.is_multi {
-        true => (QueryResult::default(), Some(results.collect())),
-        false => (results.next().unwrap_or_default(), None),
-    };
-    let next = answers.next.as_ref();
-    encode(&QueryReply {
-        result,
-        results,
-        next_cursor: form
-            .pages_of
-            .map(|query| next.map(|next| next.to_text(query))),
-        billing: QueryBilling {
-            billable_logical_bytes_queried: answers.coverage.bytes_total.max(BILLED_BYTES_MIN),
-            billable_logical_bytes_returned: answers.found.iter().map(found_bytes).sum(),
-        },
-        performance: Performance::new(&answers.coverage, elapsed_ms),
-        degraded: answers.degraded.as_ref().map(|degraded| Degradation {
-            segments: &degraded.segments,
-            rows_missing: degraded.rows_missing,
-        }),
-    })
+    encode(&QueryReply::new(answers, form, elapsed_ms, true))
+}
+
+impl<'a> QueryReply<'a> {
+    /// Builds the response; without `with_rows`, all of it but rows and groups.
+    pub(super) fn new(
+        answers: &'a QueryResponse,
+        form: AnswerForm,
+        elapsed_ms: u64,
+        with_rows: bool,
+    ) -> Self {
+        let mut results =
+            (0..answers.found.len()).map(|at| QueryResult::new(answers, at, form, with_rows));
+        let (result, results) = match form.is_multi {
+            true => (QueryResult::default(), Some(results.collect())),
+            false => (results.next().unwrap_or_default(), None),
+        };
+        let next = answers.next.as_ref();
+        Self {
+            result,
+            results,
+            next_cursor: form
+                .pages_of
+                .map(|query| next.map(|next| next.to_text(query))),
+            billing: QueryBilling {
+                billable_logical_bytes_queried: answers.coverage.bytes_total.max(BILLED_BYTES_MIN),
+                billable_logical_bytes_returned: answers.found.iter().map(found_bytes).sum(),
+            },
+            performance: Performance::new(&answers.coverage, elapsed_ms),
+            degraded: answers.degraded.as_ref().map(|degraded| Degradation {
+                segments: &degraded.segments,
+                rows_missing: degraded.rows_missing,
+            }),
+        }
+    }
 }
 
 /// Encodes any response.

@@ -11,7 +11,7 @@ use super::json::{
 use crate::error::{Error, Result};
 use crate::runtime::Meter;
 use crate::types::document::{AttributeSpec, SchemaSpec};
-use crate::types::{AttributeType, DistanceMetric, IdKind, schema};
+use crate::types::{AttributeType, DistanceMetric, IdKind, schema, system};
 
 object! {
     /// A type and its options.
@@ -110,7 +110,7 @@ impl FromJson<'_> for SchemaUpdate {
         let mut spec = SchemaSpec::default();
         for (name, json) in as_object(path, value, "a map")? {
             let (path, is_id) = (child_path(path, name), name == "id");
-            if !is_id {
+            if !is_id && !system::is_expiry_field(name) {
                 schema::validate_attribute_name(name)?;
             }
             let declaration = Declaration::from_json(&path, json)?;

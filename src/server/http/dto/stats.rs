@@ -18,13 +18,17 @@ pub(in crate::http) struct StatsReply<'a> {
     dimensions: &'a BTreeMap<String, u32>,
     /// The distance metric of the vectors, if there are any.
     distance_metric: Option<&'static str>,
+    /// Number of expired documents that are not yet purged.
+    expired_rows: u64,
     /// The sequence number up to which writes are in segments.
     flushed_seq: u64,
-    /// Number of rows in segments and in the tail.
+    /// Number of documents that queries see.
     rows: u64,
     segments: SegmentStats,
     /// The sequence number of the latest commit.
     seq: u64,
+    /// Number of documents that can be restored.
+    soft_deleted_rows: u64,
     tail: TailStats,
     wal: WalStats,
 }
@@ -129,7 +133,9 @@ impl<'a> From<&'a Stats> for StatsReply<'a> {
             dimensions: &stats.dimensions,
             distance_metric: stats.metric.map(DistanceMetric::name),
             flushed_seq: stats.flushed_seq.0,
-            rows: segments.rows + stats.tail_rows,
+            rows: stats.rows,
+            expired_rows: stats.expired_rows,
+            soft_deleted_rows: stats.soft_deleted_rows,
             segments: SegmentStats {
                 by_level: levels.collect(),
                 cached_bytes: segments.cached_bytes,

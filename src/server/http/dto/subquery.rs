@@ -11,8 +11,10 @@ use super::limit::{Limit, RowCount};
 use super::options::QueryOptions;
 use super::other_names;
 use super::rank::Ranking;
+use super::search::{Facets, SearchExpr};
 use crate::error::{Error, Result};
 use crate::query::request::{Aggregate, Consistency, Include, Paging, Query, RankBy, Subquery};
+use crate::query::search::SearchQuery;
 use crate::types::DistanceMetric;
 use crate::types::limits::QUERY_LIMIT_MAX;
 
@@ -20,7 +22,7 @@ object! {
     /// A query for ranked rows, or for aggregates over rows.
     #[schemars(rename = "Query")]
     pub(in crate::http) struct SingleQuery<'a> {
-        /// The order of rows. Defaults to id order if `filters` is set.
+        /// The order of rows. Defaults to relevance if `search` is set, and to id order if `filters` is.
         rank_by: Optional<'a, Ranking>,
         /// Maximum number of rows or groups. A query for rows needs `limit` or `top_k`.
         limit: Lazy<'a, Limit<'a>>,
@@ -30,6 +32,10 @@ object! {
         offset: Optional<'a, usize>,
         /// Restricts the query to matching rows.
         filters: Optional<'a, FilterExpr>,
+        /// Text as typed into a search box, such as `"exact phrase" +rust -java price:<10` (extension).
+        search: Optional<'a, SearchExpr>,
+        /// Attributes whose most frequent values among all matches are counted (extension).
+        facets: Optional<'a, Facets>,
         /// The attributes to return, or true for all. Defaults to none.
         include_attributes: Optional<'a, BoolOr<AttributeNames>>,
         /// Returns all attributes except these.
@@ -91,12 +97,49 @@ impl<'a> SingleQuery<'a> {
             self.aggregate_by.raw(),
             self.group_by.raw(),
         ];
+        // Appended only if set, so that cursors of queries without it stay valid.
+        let fields: Vec<_> = fields
+            .into_iter()
+            .chain(self.search.raw().filter(|_| self.search.is_set()).map(Some))
+            .collect();
         // Serializing parsed JSON cannot fail.
         xxhash_rust::xxh3::xxh3_64(&serde_json::to_vec(&fields).unwrap_or_default())
     }
 
     /// Builds the engine's subquery. Errors: `Malformed` for wrong shapes, `InvalidRequest` for invalid values or combinations.
     pub(super) fn to_subquery(
+        &self,
+        consistency: Consistency,
+        allow_degraded: bool,
+        paging: Paging,
+    ) -> Result<Subquery> {
+        if paging.is_on()
+            && self.search.is_set()
+            && !self.rank_by.is_set()
+            && !self.aggregate_by.is_set()
+        {
+            return Err(invalid(
+                "cursor",
+                "needs `rank_by` with `search`: page by relevance with `offset`",
+            ));
+        }
+        let base = self.base(consistency, allow_degraded, paging)?;
+        Ok(
+            match (
+                self.search.get()?.map(|search| search.0),
+                self.facets.get()?.map(|facets| facets.0),
+            ) {
+                (None, None) => base,
+                (search, facets) => Subquery::Search(Box::new(SearchQuery {
+                    base,
+                    search,
+                    facets,
+                })),
+            },
+        )
+    }
+
+    fn base(
         &self,
         consistency: Consistency,
         allow_degraded: bool,
@@ -177,8 +220,10 @@ impl<'a> SingleQuery<'a> {
 
     fn ranking(&self) -> Result<RankBy> {
         match (self.rank_by.get()?, self.filters.is_set()) {
-            (None, true) => Ok(RankBy::Id),
-            (None, false) => Err(Error::invalid(
+            (None, has_filter) if has_filter || self.search.is_set() || self.facets.is_set() => {
+                Ok(RankBy::Id)
+            }
+            (None, _) => Err(Error::invalid(
                 "the query is empty: expected `rank_by`, `aggregate_by` or `filters`",
             )),
             (Some(Ranking(RankBy::Vector { exact: true, .. })), false) => {

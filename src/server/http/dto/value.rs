@@ -13,7 +13,7 @@ use super::json::{HEAP_BYTES, Name, Scope, room};
 use super::numbers;
 use crate::error::{Error, Result};
 use crate::types::document::RawValue;
-use crate::types::{RowMap, limits, schema};
+use crate::types::{RowMap, limits, schema, system};
 
 /// Overhead of an `Arc<str>`: two reference counts and the allocation.
 const SHARED_TEXT_BYTES: usize = 2 * size_of::<usize>() + HEAP_BYTES;
@@ -219,10 +219,7 @@ impl Names {
             }
             return Ok(Arc::clone(shared));
         }
-        if matches!(name, "$ttl_seconds" | "$expires_at") {
-            return Err(super::json::unsupported(format!("`{name}`")));
-        }
-        if name != "id" {
+        if name != "id" && !system::is_expiry_field(name) {
             schema::validate_attribute_name(name)?;
         }
         // One more for `id`.

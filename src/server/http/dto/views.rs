@@ -8,12 +8,33 @@ use base64::engine::general_purpose::STANDARD;
 use chrono::{DateTime, SecondsFormat};
 use serde::ser::{SerializeMap, SerializeSeq};
 use serde::{Serialize, Serializer};
+use serde_json::value::RawValue;
 use serde_json::{Value as Json, json};
 
 use super::common::VectorEncoding;
-use crate::query::reply::{ComputedValue, Dist, Explanation, Group, Row, Total};
+use super::explanation::ExplanationView;
+use crate::query::reply::{ComputedValue, Dist, Group, Row, Total};
 use crate::text::Fragment;
+use crate::types::nesting::{Container, Containers, is_below};
 use crate::types::{DocId, Timestamp, Value};
+
+/// The presentation of attributes.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::http) struct RowFormat<'a> {
+    pub(in crate::http) encoding: VectorEncoding,
+    /// The objects to rebuild; `None` returns attributes under their paths.
+    pub(in crate::http) nesting: Option<&'a Containers>,
+}
+
+impl<'a> RowFormat<'a> {
+    /// The default format: vectors as numbers, and objects as they were written.
+    pub(in crate::http) fn of(nesting: &'a Containers) -> Self {
+        Self {
+            encoding: VectorEncoding::Float,
+            nesting: Some(nesting),
+        }
+    }
+}
 
 /// Rows in order.
 #[cfg_attr(
@@ -23,13 +44,13 @@ use crate::types::{DocId, Timestamp, Value};
 )]
 pub(super) struct Rows<'a> {
     pub(super) rows: &'a [Row],
-    pub(super) encoding: VectorEncoding,
+    pub(super) format: RowFormat<'a>,
 }
 
 impl Serialize for Rows<'_> {
     fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
-        let encoding = self.encoding;
-        out.collect_seq(self.rows.iter().map(|row| RowView { row, encoding }))
+        let format = self.format;
+        out.collect_seq(self.rows.iter().map(|row| RowView { row, format }))
     }
 }
 
@@ -43,9 +64,9 @@ impl Serialize for Rows<'_> {
     "required" = ["id"],
     "properties" = {"id": {"$ref": "#/components/schemas/Id"}, "$dist": {"type": "number"}}
 )))]
-struct RowView<'a> {
-    row: &'a Row,
-    encoding: VectorEncoding,
+pub(in crate::http) struct RowView<'a> {
+    pub(in crate::http) row: &'a Row,
+    pub(in crate::http) format: RowFormat<'a>,
 }
 
 impl Serialize for RowView<'_> {
@@ -55,13 +76,7 @@ impl Serialize for RowView<'_> {
         if let Some(dist) = self.row.dist {
             map.serialize_entry("$dist", &DistView(dist))?;
         }
-        for (name, value) in &self.row.attributes {
-            // The API leaves missing attributes out.
-            if *value != Value::Null {
-                let encoding = self.encoding;
-                map.serialize_entry(&**name, &ValueView { value, encoding })?;
-            }
-        }
+        ObjectView::new(&self.row.attributes, self.format).add_to(&mut map)?;
         for (name, computed) in &self.row.computed {
             match computed {
                 ComputedValue::Dist(dist) => map.serialize_entry(&**name, &DistView(*dist))?,
@@ -72,11 +87,95 @@ impl Serialize for RowView<'_> {
             }
         }
         if !self.row.explained.is_empty() {
-            let explained = self.row.explained.iter().map(explanation_view);
-            map.serialize_entry("$explain", &explained.collect::<Vec<Json>>())?;
+            let explained = self.row.explained.iter().map(ExplanationView::new);
+            map.serialize_entry("$explain", &explained.collect::<Vec<_>>())?;
         }
         map.end()
     }
+}
+
+/// The attributes below one path, as an object.
+#[derive(Clone, Copy)]
+#[cfg_attr(
+    test,
+    derive(schemars::JsonSchema),
+    schemars(inline, with = "serde_json::Map<String, Json>")
+)]
+pub(super) struct ObjectView<'a> {
+    /// Sorted by name, so the attributes of an inner object are adjacent.
+    attributes: &'a [(Arc<str>, Value)],
+    /// The length of the path with its trailing dot.
+    prefix_len: usize,
+    format: RowFormat<'a>,
+}
+
+impl<'a> ObjectView<'a> {
+    pub(super) fn new(attributes: &'a [(Arc<str>, Value)], format: RowFormat<'a>) -> Self {
+        Self {
+            attributes,
+            prefix_len: 0,
+            format,
+        }
+    }
+
+    fn add_to<M: SerializeMap>(self, map: &mut M) -> Result<(), M::Error> {
+        let RowFormat { encoding, nesting } = self.format;
+        let nesting = nesting.filter(|nesting| !nesting.is_empty());
+        let key = |path: &'a str| path.get(self.prefix_len..).unwrap_or_default();
+        let inner = |name: &'a str| {
+            nesting?
+                .ancestors(name, Container::Object)
+                .find(|path| path.len() >= self.prefix_len)
+        };
+        let mut rest = self.attributes;
+        while let [(name, value), later @ ..] = rest {
+            if let Some(path) = inner(name) {
+                let n_inside = rest
+                    .iter()
+                    .take_while(|(other, _)| is_below(other, path))
+                    .count();
+                let attributes = rest.split_off(..n_inside).unwrap_or_default();
+                map.serialize_entry(
+                    key(path),
+                    &Self {
+                        attributes,
+                        prefix_len: path.len() + 1,
+                        ..self
+                    },
+                )?;
+                continue;
+            }
+            let is_list = nesting.is_some_and(|nesting| nesting.get(name) == Some(Container::List));
+            match is_list.then(|| stored_objects(value)).flatten() {
+                Some(objects) => map.serialize_entry(key(name), &objects)?,
+                // The API leaves missing attributes out.
+                None if *value == Value::Null => {}
+                None => map.serialize_entry(key(name), &ValueView { value, encoding })?,
+            }
+            rest = later;
+        }
+        Ok(())
+    }
+}
+
+impl Serialize for ObjectView<'_> {
+    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+        let mut map = out.serialize_map(None)?;
+        self.add_to(&mut map)?;
+        map.end()
+    }
+}
+
+/// The elements of a list of objects; `None` for plain strings that were written before the first object.
+fn stored_objects(value: &Value) -> Option<Vec<&RawValue>> {
+    let Value::Array(items) = value else {
+        return None;
+    };
+    let objects = items.iter().map(|item| match item {
+        Value::String(text) if text.starts_with('{') => serde_json::from_str(text).ok(),
+        _ => None,
+    });
+    objects.collect()
 }
 
 fn fragment_view(fragment: &Fragment) -> Json {
@@ -92,20 +191,7 @@ fn fragment_view(fragment: &Fragment) -> Json {
     view
 }
 
-fn explanation_view(one: &Explanation) -> Json {
-    let mut view = json!({
-        "query": one.query,
-        "rank": one.rank,
-        "terms": one.terms,
-        "filtered_out": one.filtered_out,
-    });
-    if let Some(dist) = one.dist {
-        view["dist"] = json!(DistView(dist));
-    }
-    view
-}
-
-struct DistView(Dist);
+pub(super) struct DistView(pub(super) Dist);
 
 impl Serialize for DistView {
     fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
@@ -162,27 +248,28 @@ pub(super) struct GroupsView<'a> {
 
 impl Serialize for GroupsView<'_> {
     fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
-        out.collect_seq(
-            self.groups
-                .iter()
-                .map(|group| GroupView { all: self, group }),
-        )
+        out.collect_seq(self.groups.iter().map(|group| GroupView {
+            keys: self.keys,
+            labels: self.labels,
+            group,
+        }))
     }
 }
 
-struct GroupView<'a> {
-    all: &'a GroupsView<'a>,
-    group: &'a Group,
+pub(super) struct GroupView<'a> {
+    pub(super) keys: &'a [Arc<str>],
+    pub(super) labels: &'a [Arc<str>],
+    pub(super) group: &'a Group,
 }
 
 impl Serialize for GroupView<'_> {
     fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
         let mut map = out.serialize_map(None)?;
-        for (name, value) in self.all.keys.iter().zip(&self.group.key) {
+        for (name, value) in self.keys.iter().zip(&self.group.key) {
             let encoding = VectorEncoding::Float;
             map.serialize_entry(&**name, &ValueView { value, encoding })?;
         }
-        for (label, total) in self.all.labels.iter().zip(&self.group.totals) {
+        for (label, total) in self.labels.iter().zip(&self.group.totals) {
             map.serialize_entry(&**label, &TotalView(*total))?;
         }
         map.end()
@@ -208,9 +295,9 @@ impl Serialize for IdView<'_> {
     }
 }
 
-struct ValueView<'a> {
-    value: &'a Value,
-    encoding: VectorEncoding,
+pub(super) struct ValueView<'a> {
+    pub(super) value: &'a Value,
+    pub(super) encoding: VectorEncoding,
 }
 
 impl Serialize for ValueView<'_> {

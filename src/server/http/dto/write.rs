@@ -7,7 +7,7 @@ use serde::de::{DeserializeSeed, MapAccess, Visitor};
 use serde_json::Value;
 
 use super::by_filter::FilterPatch;
-use super::common::{FilterExpr, Keyword};
+use super::common::{FilterExpr, Keyword, Ttl};
 use super::condition::ConditionExpr;
 use super::fields::{Object, object};
 use super::json::{self, KeySet, Name, Scope, Step, unknown_field, unknown_field_for, unsupported};
@@ -45,6 +45,8 @@ object! {
         create_namespace: Option<bool>,
         /// Whether to return the upserted, patched and deleted ids.
         return_affected_ids: Option<bool>,
+        /// The lifetime of upserted and patched documents without `$ttl_seconds` or `$expires_at` (extension).
+        ttl_seconds: Option<Ttl>,
         /// Has no effect: backpressure always applies.
         disable_backpressure: Option<bool>,
         @streamed {
@@ -68,12 +70,11 @@ object! {
 }
 
 /// API fields that this version rejects as unsupported.
-const UNSUPPORTED: [&str; 5] = [
+const UNSUPPORTED: [&str; 4] = [
     "copy_from_namespace",
     "branch_from_namespace",
     "encryption",
     "sharding",
-    "ttl_seconds",
 ];
 
 type ParseResult<T, E> = std::result::Result<T, E>;
@@ -127,6 +128,7 @@ fn into_batch(fields: Write, body_bytes: usize) -> Result<WriteBatch> {
         create_namespace: fields.create_namespace,
         return_affected_ids: fields.return_affected_ids.unwrap_or(false),
         bytes: body_bytes,
+        ttl_seconds: fields.ttl_seconds.map(|ttl| ttl.0),
         ..WriteBatch::default()
     };
     for (condition, present, name, needed) in [

@@ -51,8 +51,10 @@ impl Builder {
             let name = json!({"type": "string", "pattern": "^[A-Za-z0-9._-]{1,128}$"});
             operation.parameter("path", "ns", &name);
         }
-        if path.contains("{token}") {
-            operation.parameter("path", "token", &json!({"type": "string"}));
+        for name in ["token", "id"] {
+            if path.contains(&format!("{{{name}}}")) {
+                operation.parameter("path", name, &json!({"type": "string"}));
+            }
         }
         operation
     }

@@ -1,12 +1,14 @@
 //! The table of operations, with their request and response types.
 
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use super::builder::Builder;
 use crate::http::dto::compaction::{
     CompactionConfig, CompactionReply, CompactionUpdate, FlushReply, OperationHandle,
     OperationStatus,
 };
+use crate::http::dto::documents::{Batch, BatchReply, CommitReply, ExpiryReply, ExpiryUpdate};
+use crate::http::dto::estimate::EstimateReply;
 use crate::http::dto::load::LoadReply;
 use crate::http::dto::multi::MultiQuery;
 use crate::http::dto::namespace::{Metadata, Namespaces, SchemaReply};
@@ -17,15 +19,13 @@ use crate::http::dto::settings::MetadataUpdate;
 use crate::http::dto::stats::StatsReply;
 use crate::http::dto::status::{Status, WarmReply};
 use crate::http::dto::subquery::SingleQuery;
+use crate::http::dto::vecstore::{VecStoreQuery, VecStoreResults};
+use crate::http::dto::views::RowView;
 use crate::http::dto::write::Write;
 use crate::http::dto::written::WriteReply;
 use crate::http::export::Export;
+use crate::http::paths::*;
 use crate::http::process::HealthReply;
-use crate::http::{
-    BULK, COMPACT, COMPACTION, EXPLAIN, EXPORT, EXPORT_PAGES, FLUSH, HEALTH, LIVEZ, METADATA_V1,
-    METADATA_V2, METRICS, NAMESPACE, NAMESPACES, OPENAPI, OPERATION, PURGE_CACHE, QUERY, READY,
-    READYZ, RECALL, SCHEMA, STATS, UNDELETE, WARM, WARM_CACHE,
-};
 use crate::types::DistanceMetric;
 
 /// Builds the OpenAPI document.
@@ -34,6 +34,7 @@ pub(super) fn document() -> Value {
     let (text, flag) = (&json!({"type": "string"}), &json!({"type": "boolean"}));
     let range = |min: u64, max: u64| json!({"type": "integer", "minimum": min, "maximum": max});
     let one_of = |names: &[&str]| json!({"type": "string", "enum": names});
+    let (seconds, metric) = (&json!({"type": "integer", "minimum": 1}), &one_of(&DistanceMetric::ALL.map(DistanceMetric::name)));
     let mut api = Builder::new();
     api.route("get", NAMESPACES, "list", "Lists namespaces, sorted by name.")
         .query("prefix", text).query("cursor", text).query("page_size", &range(1, 1_000)).reply::<Namespaces>(200);
@@ -58,12 +59,31 @@ pub(super) fn document() -> Value {
         .query("cursor", text).reply::<Export>(200);
     api.route("get", EXPORT_PAGES, "exportPages", "Exports further pages, for older clients.")
         .query("cursor", text).reply::<Export>(200);
+    api.route("get", DOCUMENT, "getDocument", "Returns a document (extension).").reply::<RowView>(200);
+    for (method, id, summary) in [
+        ("put", "putDocument", "Inserts or replaces a document (extension)."),
+        ("patch", "patchDocument", "Sets attributes or vectors of a document (extension)."),
+    ] {
+        api.route(method, DOCUMENT, id, summary).query("ttl_seconds", seconds).query("distance_metric", metric)
+            .idempotent().body::<Map<String, Value>>().reply::<CommitReply>(200);
+    }
+    api.route("delete", DOCUMENT, "deleteDocument", "Deletes a document (extension).").idempotent().reply::<CommitReply>(200);
+    api.route("post", SOFT_DELETE, "softDelete", "Hides a document (extension).").idempotent().reply::<CommitReply>(200);
+    api.route("post", RESTORE, "restore", "Undoes a soft delete (extension).").idempotent().reply::<CommitReply>(200);
+    api.route("put", TTL, "setTtl", "Sets the expiry of a document (extension).")
+        .idempotent().body::<ExpiryUpdate>().reply::<CommitReply>(200);
+    api.route("post", BATCH, "batch", "Applies operations in order, in one commit (extension).")
+        .idempotent().body::<Batch>().reply::<BatchReply>(200);
+    api.route("post", EXPIRE, "expire", "Purges expired documents (extension).").reply::<ExpiryReply>(200);
+    api.route("post", ESTIMATE, "estimate", "Predicts the cost of a query without running it (extension).")
+        .body::<SingleQuery>().or::<MultiQuery>().reply::<EstimateReply>(200);
+    api.route("get", STREAM, "stream", "Opens a WebSocket that answers queries row by row (extension).").status(101);
     api.route("post", FLUSH, "flush", "Flushes the log's rows to segments (extension).").reply::<FlushReply>(200);
     api.route("post", BULK, "bulk", "Loads a file of any size, in several commits (extension).")
         .query("on_error", &one_of(&["abort", "skip"])).query("id", text).query("vector", text).query("map", text)
         .query("number_rows", flag).query("encoding", text).query("decimal", &one_of(&[".", ","]))
         .query("dates", &one_of(&["dmy", "mdy"])).query("schema", text)
-        .query("distance_metric", &one_of(&DistanceMetric::ALL.map(DistanceMetric::name)))
+        .query("distance_metric", metric).query("ttl_seconds", seconds).query("nested", flag)
         .query("format", &one_of(&["ndjson", "json", "csv", "tsv", "parquet", "arrow", "feather", "npy", "fvecs"]))
         .query("dry_run", flag).idempotent()
         .file("application/x-ndjson").file("application/json").file("text/csv")
@@ -86,5 +106,36 @@ pub(super) fn document() -> Value {
         .reply::<HealthReply>(200).reply::<HealthReply>(503);
     api.route("get", METRICS, "metrics", "Returns metrics in the Prometheus text format.").status(200);
     api.route("get", OPENAPI, "openapi", "Returns this document.").status(200);
+    for (path, id, summary) in [
+        (VS_QUERY, "vecstoreQuery", "Finds the nearest records (VecStore)."),
+        (VS_QUERY_SHORT, "vecstoreQueryShort", "Finds the nearest records (VecStore)."),
+        (VS_EXPLAIN, "vecstoreExplain", "Finds the nearest records and explains each (VecStore)."),
+        (VS_HYBRID, "vecstoreHybrid", "Finds records by vector and text (VecStore)."),
+    ] {
+        api.route("post", path, id, summary).query("namespace", text).body::<VecStoreQuery>().reply::<VecStoreResults>(200);
+    }
+    api.route("post", VS_ESTIMATE, "vecstoreEstimate", "Predicts the cost of a query (VecStore).")
+        .query("namespace", text).body::<VecStoreQuery>().reply::<EstimateReply>(200);
+    api.route("post", VS_BATCH, "vecstoreBatch", "Applies operations in order, in one commit (VecStore).")
+        .query("namespace", text).idempotent().body::<Batch>().reply::<BatchReply>(200);
+    for (path, id, summary) in [
+        (VS_UPSERT, "vecstoreUpsert", "Inserts or replaces `{id, vector, metadata}` (VecStore)."),
+        (VS_BATCH_UPSERT, "vecstoreBatchUpsert", "Inserts or replaces `records` (VecStore)."),
+    ] {
+        api.route("post", path, id, summary).query("namespace", text).idempotent()
+            .body::<Map<String, Value>>().reply::<Map<String, Value>>(200);
+    }
+    for (method, path, id, summary) in [
+        ("delete", VS_DELETE, "vecstoreDelete", "Deletes a record (VecStore)."),
+        ("delete", EXPORT_PAGES, "vecstoreDeleteVector", "Deletes the record whose id is in the path (VecStore)."),
+        ("post", VS_SOFT_DELETE, "vecstoreSoftDelete", "Hides a record (VecStore)."),
+        ("post", VS_RESTORE, "vecstoreRestore", "Undoes a soft delete (VecStore)."),
+        ("post", VS_COMPACT, "vecstoreCompact", "Purges soft-deleted records (VecStore)."),
+        ("get", VS_STATS, "vecstoreStats", "Counts records (VecStore)."),
+    ] {
+        api.route(method, path, id, summary).query("namespace", text).reply::<Map<String, Value>>(200);
+    }
+    api.route("get", VS_STREAM, "vecstoreStream", "Opens a WebSocket that answers queries record by record (VecStore).")
+        .query("namespace", text).status(101);
     api.finish()
 }

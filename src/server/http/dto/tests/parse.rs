@@ -96,9 +96,9 @@ fn write_malformed_is_refused_with_status_and_place() {
             ),
             (r#"{"upsert_rows":[{"id":1,"$dist":2}]}"#, 400, "`$dist`"),
             (
-                r#"{"upsert_rows":[{"id":1,"$ttl_seconds":2}]}"#,
+                r#"{"upsert_rows":[{"id":1,"$deleted_at":2}]}"#,
                 400,
-                "not supported",
+                "`$deleted_at`",
             ),
             (
                 r#"{"upsert_rows":[],"upsert_rows":[]}"#,

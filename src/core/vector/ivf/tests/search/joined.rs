@@ -60,7 +60,11 @@ fn found(joint: &JointIndex, query: &[f32], (filters, matching): (&[Vec<u64>], u
         is_in(&filters[index], row)
     };
     let search = joint.search(query, 10, matching, MISSED);
-    let found = joint.scan(search, ScanFilter::Rows(&matches)).0.into_iter();
+    let found = joint
+        .scan(search, ScanFilter::Rows(&matches))
+        .0
+        .finish()
+        .into_iter();
     found.map(|found| joint.row(found.row)).collect()
 }
 
@@ -219,6 +223,7 @@ fn large_joined_index_keeps_its_recall_through_the_graph_under_every_kind_of_fil
             let expected = nearest(EuclideanSquared, &parts, query, &filters);
             for (way, (index, rows)) in ways.iter().enumerate() {
                 let (found, n_bytes) = index.scan(index.search(query, 10, matching, MISSED), *rows);
+                let found = found.finish();
                 assert!(found.len() >= 10 && found.iter().all(|found| test(found.row)));
                 hits[way] += found
                     .iter()

@@ -43,7 +43,7 @@ export function rowsOf(reply) {
  * @param {ApiRequest} request
  */
 export function isWrite({ method, path }) {
-  const action = path.split("?")[0].split("/").slice(4).join("/");
+  const action = path.split("?")[0].replace(/^(\/v\d)?\/(namespaces\/[^/]*\/?)?/, "");
   if (method === "GET") return action === "_debug/purge_cache";
-  return !["query", "explain_query", "_debug/recall"].includes(action);
+  return !/^(query([/-]estimate|-explain)?|explain_query|hybrid-query|_debug\/recall)$/.test(action);
 }

@@ -246,6 +246,7 @@ export const messages = {
   "reference.required": ", required",
   "reference.search": "Search operations and fields",
   "reference.send": "Send",
+  "reference.socket": "Connect with a WebSocket client, and send a query as each message.",
   "reference.status": "Response {status}",
   "reference.try": "Try it",
 };

@@ -12,6 +12,9 @@ import { requestPanel } from "../ui/request-panel.js";
 
 const SHOWN_CHARS_MAX = 100_000;
 const QUERY = { rank_by: ["id", "asc"], limit: 3, include_attributes: true };
+const RECORD = { id: "1", vector: [1, 0], metadata: { title: "Moby-Dick" } };
+const NEAREST = { vector: [1, 0], limit: 3 };
+const TITLE = { title: { type: "string", full_text_search: true } };
 
 /**
  * Bodies to start from, by operation id.
@@ -20,15 +23,29 @@ const QUERY = { rank_by: ["id", "asc"], limit: 3, include_attributes: true };
 const EXAMPLES = {
   query: QUERY,
   explain: QUERY,
+  estimate: QUERY,
   write: { upsert_rows: [{ id: 1, title: "Moby-Dick" }] },
   recall: { num: 10, top_k: 10 },
-  updateSchema: { title: { type: "string", full_text_search: true } },
+  updateSchema: TITLE,
   updateMetadata: { read_only: false },
   updateCompaction: { max_segments: 16 },
+  putDocument: RECORD.metadata,
+  patchDocument: { year: 1851 },
+  setTtl: { ttl_seconds: 3600 },
+  batch: { operations: [{ op: "upsert", id: 1, metadata: RECORD.metadata }] },
+  vecstoreUpsert: RECORD,
+  vecstoreBatchUpsert: { records: [RECORD] },
+  vecstoreBatch: { schema: TITLE, operations: [{ op: "upsert", ...RECORD }] },
+  vecstoreQuery: NEAREST,
+  vecstoreQueryShort: NEAREST,
+  vecstoreExplain: NEAREST,
+  vecstoreEstimate: NEAREST,
+  vecstoreHybrid: { ...NEAREST, text_query: "moby" },
 };
 
 /** @param {string} method @param {string} path @param {Operation} operation @param {string | undefined} namespace */
-export function tryForm(method, path, { operationId, parameters = [], requestBody }, namespace) {
+export function tryForm(method, path, { operationId, parameters = [], requestBody, responses }, namespace) {
+  if (responses[101]) return hint(t("reference.socket"));
   const writes = isWrite({ method, path });
   if (isReadOnly && writes) return hint(t("readOnly.explanation"));
   const inputs = parameters.map(({ name, required, schema }) => {

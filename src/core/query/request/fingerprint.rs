@@ -1,0 +1,177 @@
+//! The identity of a request for the result cache: its parsed form, without the consistency level.
+
+use std::hash::{Hash, Hasher};
+use std::mem::discriminant;
+
+use xxhash_rust::xxh3::Xxh3Default;
+
+use super::{Compute, Consistency, QueryRequest, RankBy, ScoreExpr, Subquery};
+
+/// A summary of a request. Requests that differ in rare options, such as weights, may share one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Fingerprint {
+    /// The hash.
+    pub hash: u64,
+    /// The approximate memory of the request, bytes.
+    pub bytes: u64,
+}
+
+/// A hasher that also sizes its input.
+#[derive(Default)]
+struct Digest {
+    hash: Xxh3Default,
+    bytes: usize,
+}
+
+/// The memory of a syntax node beyond its hashed content.
+const NODE_BYTES: usize = 32;
+
+impl Hasher for Digest {
+    fn write(&mut self, bytes: &[u8]) {
+        self.hash.update(bytes);
+        self.bytes += bytes.len() + NODE_BYTES;
+    }
+
+    fn finish(&self) -> u64 {
+        self.hash.digest()
+    }
+}
+
+impl QueryRequest {
+    /// Summarizes the request; `None` if its result must not be reused.
+    pub fn fingerprint(&self) -> Option<Fingerprint> {
+        if self.explain
+            || self
+                .asks
+                .iter()
+                .any(|ask| matches!(ask, Subquery::Recall(_)))
+        {
+            return None;
+        }
+        let mut digest = Digest::default();
+        (self.as_of, self.explain_rows).hash(&mut digest);
+        if let Some(fuse) = &self.fuse {
+            (fuse.limit, fuse.offset).hash(&mut digest);
+            fuse.weights
+                .iter()
+                .for_each(|weight| weight.to_bits().hash(&mut digest));
+        }
+        self.asks
+            .iter()
+            .for_each(|ask| hash_subquery(ask, &mut digest));
+        Some(Fingerprint {
+            hash: digest.finish(),
+            bytes: digest.bytes as u64,
+        })
+    }
+
+    /// Returns the request at the default consistency, which selects the state but does not affect its result.
+    pub fn normalized(&self) -> Self {
+        fn reset(ask: &mut Subquery) {
+            match ask {
+                Subquery::Rows(query) => query.consistency = Consistency::Strong,
+                Subquery::Search(search) => reset(&mut search.base),
+                Subquery::Totals(_) | Subquery::Recall(_) => {}
+            }
+        }
+        let mut request = Self {
+            consistency: Consistency::Strong,
+            ..self.clone()
+        };
+        request.asks.iter_mut().for_each(reset);
+        request
+    }
+}
+
+fn hash_subquery(ask: &Subquery, digest: &mut Digest) {
+    match ask {
+        Subquery::Rows(query) => {
+            (
+                query.limit,
+                query.offset,
+                &query.per,
+                &query.paging,
+                &query.filter,
+                &query.include,
+            )
+                .hash(digest);
+            match &query.rank_by {
+                RankBy::Vector {
+                    attribute,
+                    vector,
+                    exact,
+                } => (attribute, vector, exact).hash(digest),
+                RankBy::Order(keys) => keys.hash(digest),
+                RankBy::Score(score) => hash_score(score, digest),
+                RankBy::Id => {}
+            }
+            for (name, compute) in &query.compute {
+                name.hash(digest);
+                match compute {
+                    Compute::VectorDist { vector, .. } => vector.hash(digest),
+                    Compute::Score(score) => hash_score(score, digest),
+                    Compute::Highlight { rank_by, .. } => {
+                        rank_by.iter().for_each(|score| hash_score(score, digest))
+                    }
+                }
+            }
+        }
+        Subquery::Totals(asked) => {
+            (
+                &asked.groups,
+                asked.limit,
+                asked.offset,
+                &asked.paging,
+                &asked.filter,
+            )
+                .hash(digest);
+            asked
+                .folds
+                .iter()
+                .for_each(|(label, fold)| (label, discriminant(fold)).hash(digest));
+        }
+        Subquery::Search(query) => {
+            query.facets.hash(digest);
+            if let Some(search) = &query.search {
+                (&search.text, search.requires_all).hash(digest);
+                search
+                    .fields
+                    .iter()
+                    .for_each(|field| field.attribute.hash(digest));
+            }
+            hash_subquery(&query.base, digest);
+        }
+        Subquery::Recall(_) => {}
+    }
+}
+
+fn hash_score(score: &ScoreExpr, digest: &mut Digest) {
+    discriminant(score).hash(digest);
+    match score {
+        ScoreExpr::Filter(filter) | ScoreExpr::When { filter, .. } => filter.hash(digest),
+        ScoreExpr::Sparse {
+            attribute,
+            vector: value,
+        }
+        | ScoreExpr::Text {
+            attribute,
+            query: value,
+            ..
+        }
+        | ScoreExpr::Dist {
+            attribute,
+            origin: value,
+        } => (attribute, value).hash(digest),
+        ScoreExpr::Terms { attribute, terms } => (attribute, terms).hash(digest),
+        ScoreExpr::Attribute(attribute) => attribute.hash(digest),
+        ScoreExpr::Product { weight, .. } => weight.to_bits().hash(digest),
+        ScoreExpr::Sum(_)
+        | ScoreExpr::Max { .. }
+        | ScoreExpr::Saturate { .. }
+        | ScoreExpr::Decay { .. } => {}
+    }
+    score
+        .children()
+        .iter()
+        .for_each(|child| hash_score(child, digest));
+}

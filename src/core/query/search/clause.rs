@@ -1,0 +1,157 @@
+//! The boolean query that a search box resolves to.
+
+use std::fmt;
+
+use crate::types::filter::Filter;
+use crate::types::tokens::QueryTokens;
+
+/// A node of a boolean query.
+#[derive(Debug, Clone, PartialEq)]
+pub(super) enum Clause {
+    /// Any of the terms, or with `slop` all of them as a phrase. Scores by BM25.
+    Text {
+        attribute: String,
+        terms: QueryTokens,
+        slop: Option<u32>,
+    },
+    /// A test of whole values, with its spelling. Scores 1.
+    Condition {
+        label: String,
+        filter: Filter,
+    },
+    Boost(f64, Box<Clause>),
+    Group(Group),
+}
+
+/// Operands by their occurrence, as in Lucene's boolean query.
+#[derive(Debug, Clone, PartialEq, Default)]
+pub(super) struct Group {
+    pub(super) must: Vec<Clause>,
+    /// Required like `must`, but without a score.
+    pub(super) filter: Vec<Clause>,
+    /// Optional; without `must` and `filter`, at least one is required.
+    pub(super) should: Vec<Clause>,
+    pub(super) must_not: Vec<Clause>,
+}
+
+impl Group {
+    /// Whether a match must satisfy one of the optional operands.
+    pub(super) fn needs_should(&self) -> bool {
+        self.must.is_empty() && self.filter.is_empty() && !self.should.is_empty()
+    }
+
+    /// Whether the group has optional operands only.
+    pub(super) fn is_disjunction(&self) -> bool {
+        self.needs_should() && self.must_not.is_empty()
+    }
+
+    /// Simplifies the group; `None` if it is empty.
+    pub(super) fn into_clause(mut self) -> Option<Clause> {
+        match (
+            self.must.len() + self.should.len(),
+            self.filter.len(),
+            self.must_not.len(),
+        ) {
+            (0, 0, 0) => None,
+            (1, 0, 0) => self.must.pop().or(self.should.pop()),
+            (0, 1, 0) => self.filter.pop(),
+            _ => Some(Clause::Group(self)),
+        }
+    }
+}
+
+impl Clause {
+    pub(super) fn everything() -> Self {
+        Self::Condition {
+            label: "*".to_owned(),
+            filter: Filter::And(Vec::new()),
+        }
+    }
+
+    pub(super) fn nothing() -> Self {
+        Self::Condition {
+            label: "(-*)".to_owned(),
+            filter: Filter::Or(Vec::new()),
+        }
+    }
+
+    /// The disjunction of clauses; `None` if there are none.
+    pub(super) fn any(should: Vec<Self>) -> Option<Self> {
+        Group {
+            should,
+            ..Group::default()
+        }
+        .into_clause()
+    }
+
+    pub(super) fn boosted(self, weight: f64) -> Self {
+        match weight == 1.0 {
+            true => self,
+            false => Self::Boost(weight, Box::new(self)),
+        }
+    }
+
+    /// Whether matches can differ in relevance: the clause asks for text, or has a boost.
+    pub(super) fn is_ranked(&self) -> bool {
+        match self {
+            Self::Text { .. } | Self::Boost(..) => true,
+            Self::Condition { .. } => false,
+            Self::Group(group) => group.must.iter().chain(&group.should).any(Self::is_ranked),
+        }
+    }
+
+    /// Whether the clause matches exactly the rows that have any of its terms.
+    pub(super) fn is_any_term(&self) -> bool {
+        match self {
+            Self::Text { slop, .. } => slop.is_none(),
+            Self::Condition { .. } => false,
+            Self::Boost(_, clause) => clause.is_any_term(),
+            Self::Group(group) => {
+                group.is_disjunction() && group.should.iter().all(Self::is_any_term)
+            }
+        }
+    }
+
+    /// Spells the clause without enclosing parentheses.
+    pub(super) fn spell(&self) -> String {
+        let Self::Group(group) = self else {
+            return self.to_string();
+        };
+        let signed = [
+            ("+", &group.must),
+            ("", &group.should),
+            ("+", &group.filter),
+            ("-", &group.must_not),
+        ];
+        let operands = signed.into_iter().flat_map(|(sign, clauses)| {
+            clauses.iter().map(move |clause| format!("{sign}{clause}"))
+        });
+        operands.collect::<Vec<_>>().join(" ")
+    }
+}
+
+impl fmt::Display for Clause {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Text {
+                attribute,
+                terms,
+                slop,
+            } => match (slop, terms.to_string()) {
+                (None, terms) if terms.contains(' ') => write!(f, "{attribute}:({terms})"),
+                (None, term) => write!(f, "{attribute}:{term}"),
+                (Some(0), terms) => match terms.strip_suffix('*') {
+                    Some(begun) => write!(f, "{attribute}:\"{begun}\"*"),
+                    None => write!(f, "{attribute}:\"{terms}\""),
+                },
+                (Some(slop), terms) => write!(f, "{attribute}:\"{terms}\"~{slop}"),
+            },
+            Self::Condition { label, .. } => f.write_str(label),
+            Self::Boost(weight, clause) if matches!(**clause, Self::Boost(..)) => {
+                write!(f, "({clause})^{weight}")
+            }
+            Self::Boost(weight, clause) => write!(f, "{clause}^{weight}"),
+            Self::Group(_) => write!(f, "({})", self.spell()),
+        }
+    }
+}

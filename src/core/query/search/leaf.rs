@@ -1,0 +1,122 @@
+//! Accessors for the leaves of the grammar's syntax tree.
+
+use std::ops::Bound;
+
+use tantivy_query_grammar::{
+    Delimiter, UserInputAst, UserInputBound, UserInputLeaf, UserInputLiteral,
+};
+
+use crate::types::filter::TermRange;
+
+/// The largest slop; the gap between the elements of a list is larger.
+const SLOP_MAX: u32 = 1_000;
+
+/// A word or phrase to search for.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Literal<'a> {
+    pub(super) text: &'a str,
+    /// The slop of a quoted phrase.
+    pub(super) slop: Option<u32>,
+    pub(super) is_prefix: bool,
+}
+
+impl<'a> Literal<'a> {
+    pub(super) fn of(literal: &'a UserInputLiteral) -> Self {
+        let slop = (literal.delimiter != Delimiter::None).then_some(literal.slop.min(SLOP_MAX));
+        // The grammar leaves `*` and Lucene's `~1` in a word, and `*` in a phrase whose quote is still open.
+        let text = match literal.phrase.rsplit_once('~') {
+            Some((word, edits))
+                if slop.is_none() && edits.bytes().all(|byte| byte.is_ascii_digit()) =>
+            {
+                word
+            }
+            _ => &literal.phrase,
+        };
+        Self {
+            text: text.trim_end_matches('*'),
+            slop,
+            is_prefix: literal.prefix || text.ends_with('*'),
+        }
+    }
+
+    pub(super) fn word(text: &'a str) -> Self {
+        Self {
+            text,
+            slop: None,
+            is_prefix: false,
+        }
+    }
+
+    pub(super) fn phrase(text: &'a str) -> Self {
+        Self {
+            slop: Some(0),
+            ..Self::word(text)
+        }
+    }
+
+    pub(super) fn label(self, attribute: &str) -> String {
+        let star = if self.is_prefix { "*" } else { "" };
+        match self
+            .text
+            .chars()
+            .all(|character| character.is_alphanumeric() || "-._".contains(character))
+        {
+            true => format!("{attribute}:{}{star}", self.text),
+            false => format!("{attribute}:\"{}\"{star}", self.text.replace('"', "\\\"")),
+        }
+    }
+}
+
+pub(super) fn field_of(leaf: &UserInputLeaf) -> Option<&str> {
+    match leaf {
+        UserInputLeaf::Literal(literal) => literal.field_name.as_deref(),
+        UserInputLeaf::Range { field, .. }
+        | UserInputLeaf::Set { field, .. }
+        | UserInputLeaf::Regex { field, .. } => field.as_deref(),
+        UserInputLeaf::Exists { field } => Some(field),
+        UserInputLeaf::All => None,
+    }
+}
+
+pub(super) fn is_unqualified(ast: &UserInputAst) -> bool {
+    matches!(ast, UserInputAst::Leaf(leaf) if field_of(leaf).is_none())
+}
+
+/// The attribute of a leaf that tests for equality.
+pub(super) fn attribute_of_value(ast: &UserInputAst) -> Option<&str> {
+    match ast {
+        UserInputAst::Leaf(leaf)
+            if matches!(
+                **leaf,
+                UserInputLeaf::Literal(_) | UserInputLeaf::Set { .. }
+            ) =>
+        {
+            field_of(leaf)
+        }
+        _ => None,
+    }
+}
+
+pub(super) fn bound(bound: &UserInputBound) -> Bound<String> {
+    // The grammar keeps the quotes of a bound.
+    let text = bound.term_str().trim_matches(['"', '\'']).to_owned();
+    match bound {
+        UserInputBound::Inclusive(_) => Bound::Included(text),
+        UserInputBound::Exclusive(_) => Bound::Excluded(text),
+        UserInputBound::Unbounded => Bound::Unbounded,
+    }
+}
+
+pub(super) fn spell_range(range: &TermRange) -> String {
+    match range {
+        (Bound::Unbounded, Bound::Unbounded) => "*".to_owned(),
+        (Bound::Included(low), Bound::Unbounded) => format!(">={low}"),
+        (Bound::Excluded(low), Bound::Unbounded) => format!(">{low}"),
+        (Bound::Unbounded, Bound::Included(high)) => format!("<={high}"),
+        (Bound::Unbounded, Bound::Excluded(high)) => format!("<{high}"),
+        (Bound::Included(low), Bound::Included(high)) => format!("[{low} TO {high}]"),
+        (Bound::Included(low), Bound::Excluded(high)) => format!("[{low} TO {high}}}"),
+        (Bound::Excluded(low), Bound::Included(high)) => format!("{{{low} TO {high}]"),
+        (Bound::Excluded(low), Bound::Excluded(high)) => format!("{{{low} TO {high}}}"),
+    }
+}

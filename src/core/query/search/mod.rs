@@ -1,0 +1,135 @@
+//! The search box: text as people type it, translated to a filter and a score. No text is an error.
+//!
+//! Must not know: stored data; the caller looks up the terms that typo correction needs. Read `syntax.rs`, `resolve.rs` and
+//! `lower.rs` in this order, then `typos.rs`. The language: `docs/api/search.md`.
+
+mod clause;
+mod condition;
+mod leaf;
+mod lower;
+mod resolve;
+mod syntax;
+pub mod typos;
+
+use super::facets::Facet;
+use super::request::{Compute, RankBy, Subquery};
+use crate::error::Result;
+use crate::types::NamespaceSchema;
+use crate::types::filter::Filter;
+
+use self::clause::Clause;
+use self::typos::{Correction, Word};
+
+/// A subquery with a search box, facets or both.
+#[derive(Debug, Clone, PartialEq)]
+pub struct SearchQuery {
+    /// Rows or aggregates. The search box narrows them, and ranks rows that have no other ranking.
+    pub base: Subquery,
+    /// The search box.
+    pub search: Option<SearchBox>,
+    /// The facets; an empty list counts only the matches.
+    pub facets: Option<Vec<Facet>>,
+}
+
+/// The text of a search box, and the application's options for it.
+#[derive(Debug, Clone, PartialEq)]
+pub struct SearchBox {
+    /// The text as typed.
+    pub text: String,
+    /// The attributes that unqualified words search; if empty, all with full-text search.
+    pub fields: Vec<SearchField>,
+    /// Whether words without an operator are all required.
+    pub requires_all: bool,
+    /// Whether the last word may be unfinished.
+    pub last_as_prefix: bool,
+    /// Whether words that no document contains are corrected.
+    pub corrects_typos: bool,
+}
+
+/// A default attribute of a search box.
+#[derive(Debug, Clone, PartialEq)]
+pub struct SearchField {
+    /// The attribute.
+    pub attribute: String,
+    /// The positive factor of its scores.
+    pub weight: f64,
+}
+
+/// The meaning that a search box was given.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Interpretation {
+    /// The query that ran, in the syntax of the search box, with analyzed terms.
+    pub query: String,
+    /// The attributes that unqualified words searched.
+    pub fields: Vec<String>,
+    /// Misspelled words, each with its replacements, the most likely first.
+    pub corrections: Vec<(String, Vec<String>)>,
+    /// Parts of the text that were repaired or ignored.
+    pub warnings: Vec<String>,
+}
+
+/// A search box resolved against a schema.
+#[derive(Debug, Clone)]
+pub struct Translation {
+    root: Clause,
+    /// The words that typo correction may replace.
+    pub words: Vec<Word>,
+    /// The summary for the response.
+    pub interpretation: Interpretation,
+}
+
+impl SearchBox {
+    /// Creates a search box with default options.
+    pub fn new(text: impl Into<String>) -> Self {
+        Self {
+            text: text.into(),
+            fields: Vec::new(),
+            requires_all: false,
+            last_as_prefix: false,
+            corrects_typos: true,
+        }
+    }
+
+    /// Translates the text, replacing words by their `corrections`. Errors: `InvalidRequest` for an unknown attribute in `fields`.
+    pub fn translate(
+        &self,
+        schema: &NamespaceSchema,
+        corrections: &[Correction],
+    ) -> Result<Translation> {
+        resolve::resolve(self, schema, corrections)
+    }
+}
+
+impl Translation {
+    /// Returns `base`, narrowed and ranked by the search.
+    pub fn apply(&self, base: &Subquery) -> Subquery {
+        let (mut ask, mut filter) = (base.clone(), lower::filter(&self.root));
+        let own = match &mut ask {
+            Subquery::Rows(query) => {
+                if query.rank_by == RankBy::Id && self.root.is_ranked() {
+                    query.rank_by = RankBy::Score(lower::score(&self.root));
+                    // The score finds the same rows, without a bitmap of all of them.
+                    if self.root.is_any_term() {
+                        filter = Filter::And(Vec::new());
+                    }
+                }
+                for (_, compute) in &mut query.compute {
+                    if let Compute::Highlight {
+                        attribute, rank_by, ..
+                    } = compute
+                    {
+                        rank_by.get_or_insert_with(|| lower::highlights(&self.root, attribute));
+                    }
+                }
+                &mut query.filter
+            }
+            Subquery::Totals(asked) => &mut asked.filter,
+            Subquery::Recall(_) | Subquery::Search(_) => return ask,
+        };
+        *own = Filter::both(
+            own.take(),
+            Some(filter).filter(|filter| *filter != Filter::And(Vec::new())),
+        );
+        ask
+    }
+}

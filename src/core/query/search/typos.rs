@@ -1,0 +1,233 @@
+//! Typo correction: replaces a word that no document contains by the most frequent of the nearest terms.
+//!
+//! Candidates are the spellings one edit away, analyzed like the word, so that stemming does not hide them; and the dictionary's
+//! terms with the same initial, which cover two edits and all alphabets. Frequencies count visible documents only, so a
+//! correction does not depend on where rows are stored.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use crate::text::{Analyzer, analyze_query, is_unspaced};
+use crate::types::Analysis;
+
+/// Letters from which a word may have one typo, and two. Shorter words have too many neighbours.
+const ONE_TYPO_FROM: usize = 4;
+const TWO_TYPOS_FROM: usize = 8;
+/// Letters of the longest word that is corrected.
+const LETTERS_MAX: usize = 32;
+/// Letters of the longest ending that an unfinished word may have beyond a stem.
+const ENDING_MAX: usize = 5;
+const SUGGESTIONS_MAX: usize = 3;
+
+/// A word of a search that may be misspelled.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Word {
+    /// The word as typed, without punctuation around it.
+    pub text: String,
+    /// The word in each attribute that it searches.
+    pub terms: Vec<Term>,
+}
+
+/// A word in one full-text attribute.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Term {
+    /// The attribute.
+    pub attribute: String,
+    analysis: Analysis,
+    /// The analyzed word.
+    pub token: Box<str>,
+    /// The prefix that an unfinished word also matches.
+    pub prefix: Option<Box<str>>,
+}
+
+/// A term that may have been meant.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Candidate {
+    /// The analyzed term.
+    pub token: Box<str>,
+    text: String,
+    edits: usize,
+}
+
+/// A replacement for a word.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Suggestion {
+    /// The spelling; a stem if the word is more than one edit away.
+    pub text: String,
+    /// The attributes that contain it, each with its term.
+    pub terms: Vec<(String, Box<str>)>,
+}
+
+/// A misspelled word and its replacements, the most likely first.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Correction {
+    /// The word.
+    pub word: Word,
+    /// The replacements; at least one.
+    pub suggestions: Vec<Suggestion>,
+}
+
+impl Word {
+    /// Analyzes a word for each attribute; `None` unless it is a single word of letters, long enough to correct.
+    pub(super) fn new(
+        text: &str,
+        is_prefix: bool,
+        attributes: &[(String, Analysis)],
+    ) -> Option<Self> {
+        let text = text.trim_matches(|character: char| !character.is_alphanumeric());
+        let is_letter = |character: char| character.is_alphabetic() && !is_unspaced(character);
+        if !(ONE_TYPO_FROM..=LETTERS_MAX).contains(&text.chars().count())
+            || !text.chars().all(is_letter)
+        {
+            return None;
+        }
+        let terms = attributes.iter().filter_map(|(attribute, analysis)| {
+            let [(_, token)] =
+                <[_; 1]>::try_from(analyze_query(analysis, &[text], false).tokens).ok()?;
+            let prefix = is_prefix
+                .then(|| analyze_query(analysis, &[text], true).prefix)
+                .flatten()
+                .map(|(_, prefix)| prefix);
+            Some(Term {
+                attribute: attribute.clone(),
+                analysis: *analysis,
+                token,
+                prefix,
+            })
+        });
+        let terms: Vec<Term> = terms.collect();
+        (!terms.is_empty()).then(|| Self {
+            text: text.to_owned(),
+            terms,
+        })
+    }
+
+    fn edits_max(&self) -> usize {
+        1 + usize::from(self.text.chars().count() >= TWO_TYPOS_FROM)
+    }
+
+    /// A test of whether a dictionary term is close enough to `term`.
+    pub fn is_near(&self, term: &Term) -> impl Fn(&str) -> bool + Clone + Send + 'static {
+        let (token, most) = (term.token.clone(), self.edits_max());
+        let n_letters = token.chars().count();
+        move |other| {
+            other.chars().count().abs_diff(n_letters) <= most
+                && strsim::osa_distance(&token, other) <= most
+        }
+    }
+
+    /// Lists the candidates for `term`, ascending by token. `similar` are the dictionary's terms that pass [`Self::is_near`].
+    pub fn candidates(&self, term: &Term, similar: Vec<Box<str>>) -> Vec<Candidate> {
+        let mut all = Vec::new();
+        let mut analyzer = Analyzer::new(&term.analysis);
+        let typed = if term.analysis.case_sensitive {
+            self.text.clone()
+        } else {
+            self.text.to_lowercase()
+        };
+        for text in one_edit_away(&typed) {
+            analyzer.each_token(&text, &mut |token| {
+                all.push(Candidate {
+                    token: token.into(),
+                    text: text.clone(),
+                    edits: 1,
+                })
+            });
+        }
+        let as_spelled = |token: Box<str>, edits: usize| Candidate {
+            text: token.to_string(),
+            token,
+            edits,
+        };
+        all.extend(
+            similar
+                .into_iter()
+                .map(|token| as_spelled(token.clone(), strsim::osa_distance(&term.token, &token))),
+        );
+        // `fishi` is on its way to `fishing`, which is stored as `fish`.
+        if let Some(prefix) = term.prefix.as_ref().filter(|_| term.analysis.stemming) {
+            let ends = prefix
+                .char_indices()
+                .skip(ONE_TYPO_FROM - 1)
+                .map(|(at, _)| at)
+                .collect::<Vec<_>>();
+            all.extend(
+                ends.into_iter()
+                    .rev()
+                    .take(ENDING_MAX)
+                    .zip(1..)
+                    .map(|(end, cut)| as_spelled(prefix[..end].into(), cut)),
+            );
+        }
+        // The sort is stable, so a spelling is preferred to a bare stem.
+        all.sort_by(|a, b| (&a.token, a.edits).cmp(&(&b.token, b.edits)));
+        all.dedup_by(|later, first| later.token == first.token);
+        all
+    }
+
+    /// Chooses among candidates, each given with its attribute and document frequency; `None` if none occurs.
+    pub fn correct(self, mut found: Vec<(String, Candidate, u64)>) -> Option<Correction> {
+        found.retain(|(.., frequency)| *frequency > 0);
+        let fewest = found
+            .iter()
+            .map(|(_, candidate, _)| candidate.edits)
+            .min()?;
+        let mut by_text: BTreeMap<String, (u64, Vec<_>)> = BTreeMap::new();
+        for (attribute, candidate, frequency) in found
+            .into_iter()
+            .filter(|(_, candidate, _)| candidate.edits == fewest)
+        {
+            let (total, terms) = by_text.entry(candidate.text).or_default();
+            *total += frequency;
+            terms.push((attribute, candidate.token));
+        }
+        let mut ranked: Vec<_> = by_text.into_iter().collect();
+        ranked.sort_by_key(|(_, (frequency, _))| Reverse(*frequency));
+        let suggestions = ranked
+            .into_iter()
+            .take(SUGGESTIONS_MAX)
+            .map(|(text, (_, terms))| Suggestion { text, terms });
+        Some(Correction {
+            word: self,
+            suggestions: suggestions.collect(),
+        })
+    }
+}
+
+impl Term {
+    /// The first letter of the token, which the terms of a dictionary scan share.
+    pub fn initial(&self) -> String {
+        self.token.chars().take(1).collect()
+    }
+}
+
+/// The spellings after one transposition, deletion, insertion or substitution, with the word's own letters and, for a Latin
+/// word, `a` to `z`.
+fn one_edit_away(word: &str) -> Vec<String> {
+    let letters: Vec<char> = word.chars().collect();
+    let mut alphabet = letters.clone();
+    alphabet.extend(('a'..='z').filter(|_| letters.iter().any(char::is_ascii_alphabetic)));
+    alphabet.sort_unstable();
+    alphabet.dedup();
+    let splice = |at: usize, n_removed: usize, added: &[char]| -> String {
+        letters[..at]
+            .iter()
+            .chain(added)
+            .chain(&letters[at + n_removed..])
+            .collect()
+    };
+    let n_letters = letters.len();
+    let mut all: Vec<String> = (1..n_letters)
+        .map(|at| splice(at - 1, 2, &[letters[at], letters[at - 1]]))
+        .collect();
+    all.extend((0..n_letters).map(|at| splice(at, 1, &[])));
+    for n_removed in [0, 1] {
+        let places = 0..=n_letters - n_removed;
+        all.extend(
+            places
+                .flat_map(|at| alphabet.iter().map(move |letter| (at, *letter)))
+                .map(|(at, letter)| splice(at, n_removed, &[letter])),
+        );
+    }
+    all
+}

@@ -1,0 +1,208 @@
+//! Purges of expired and soft-deleted documents: on request, ahead of a compaction, and periodically.
+//!
+//! A purge is an ordinary delete in the log, and merges reclaim the rows. Reasons: `docs/decisions/0011-purges-are-deletes.md`.
+
+use std::sync::Arc;
+
+use super::Engine;
+use crate::catalog::Attempt;
+use crate::error::Result;
+use crate::lsm::state::Lifecycle;
+use crate::maintain::{self, CompactionReport};
+use crate::namespace::{Namespace, WriteRequest};
+use crate::runtime::clock::within_ms;
+use crate::types::document::WriteBatch;
+use crate::types::system::Purge;
+use crate::types::{NamespaceName, Timestamp};
+use crate::{read, rows, write};
+
+/// The `Date` header of a store drops fractions of a second.
+const STORE_DATE_RESOLUTION_MS: i64 = 1_000;
+/// Purged documents above which maintenance reclaims space without waiting for the next flush.
+const RECLAIM_ABOVE: u64 = 100;
+
+impl Engine {
+    /// Permanently deletes the expired documents and returns their number. Errors and cancel safety: as `write`.
+    pub async fn expire(&self, name: &NamespaceName) -> Result<u64> {
+        let attempt = || async {
+            let namespace = self.catalog.require(name).await?;
+            let purged = purge_expired(&namespace, 0).await;
+            Attempt::of(namespace, self.shared.inspect_damage(purged))
+        };
+        self.catalog.retry(name, attempt).await
+    }
+
+    /// Purges what is due in each open namespace, once per maintenance interval, until the engine drains. Cancel safe.
+    pub async fn run_maintenance(&self) {
+        let interval_ms = self.shared.options.maintenance_ms;
+        while interval_ms > 0
+            && within_ms(interval_ms, self.shared.shutdown.triggered())
+                .await
+                .is_none()
+        {
+            for namespace in self.catalog.all() {
+                maintain_or_warn(&namespace).await;
+            }
+        }
+    }
+}
+
+/// Runs the maintenance of one namespace and logs a failure, which the next interval retries.
+pub(super) async fn maintain_or_warn(namespace: &Arc<Namespace>) {
+    if !namespace.shared.shutdown.is_triggered()
+        && let Err(error) = maintain_hidden(namespace).await
+    {
+        tracing::warn!(namespace = %namespace.name, error = %error.chain(), "purge failed");
+    }
+}
+
+/// Purges the documents that are due in one namespace. Makes no request unless its cached view has some.
+async fn maintain_hidden(namespace: &Arc<Namespace>) -> Result<()> {
+    let settings = namespace.view().state.settings().merging;
+    let expired = purge_after_grace(namespace).await?;
+    let soft_deleted = match settings.purge_soft_deleted {
+        Some(true) => purge_soft_deleted(namespace, true).await?,
+        _ => 0,
+    };
+    if expired + soft_deleted > 0 {
+        tracing::info!(namespace = %namespace.name, expired, soft_deleted, "documents purged");
+    }
+    if expired + soft_deleted > RECLAIM_ABOVE
+        && namespace.shared.options.compaction.of(&settings).enabled
+    {
+        let handle = Arc::clone(namespace);
+        namespace.shared.tasks.spawn(async move {
+            if let Err(error) = reclaim(&handle).await {
+                tracing::warn!(namespace = %handle.name, error = %error.chain(), "cannot reclaim purged rows");
+            }
+        });
+    }
+    Ok(())
+}
+
+/// Flushes, which starts the due merges, and compacts fully if enough of the whole namespace is deleted.
+async fn reclaim(namespace: &Arc<Namespace>) -> Result<()> {
+    maintain::flush(namespace).await?;
+    let state = Arc::clone(&namespace.view().state);
+    let all: u64 = state.segments.iter().map(|segment| segment.rows).sum();
+    let deleted: u64 = state
+        .segments
+        .iter()
+        .map(|segment| segment.deletions.rows)
+        .sum();
+    if 100 * deleted >= namespace.merge_policy(&state).dead_percent * all {
+        maintain::compact(namespace, false).await?;
+    }
+    Ok(())
+}
+
+/// Runs a requested compaction, with the purges that precede it.
+pub(super) async fn purge_and_compact(
+    namespace: &Arc<Namespace>,
+    if_needed: bool,
+) -> Result<CompactionReport> {
+    namespace.current_view().await?;
+    let expired = purge_after_grace(namespace).await?;
+    let soft_deleted = purge_soft_deleted(namespace, if_needed).await?;
+    let mut report = maintain::compact(namespace, if_needed && soft_deleted == 0).await?;
+    report.purged_rows = expired + soft_deleted;
+    report.reason = report
+        .reason
+        .or((report.purged_rows > 0).then_some("purged"));
+    Ok(report)
+}
+
+async fn purge_after_grace(namespace: &Arc<Namespace>) -> Result<u64> {
+    let grace_ms = namespace.shared.options.expiry_grace_ms;
+    let until = Timestamp(
+        namespace
+            .shared
+            .clock
+            .now()
+            .0
+            .saturating_sub_unsigned(grace_ms),
+    );
+    match may_purge(namespace, Purge::Expired(until)) {
+        true => purge_expired(namespace, grace_ms).await,
+        false => Ok(0),
+    }
+}
+
+/// Purges the documents that expired `grace_ms` ago by both this node's clock and the store's.
+async fn purge_expired(namespace: &Arc<Namespace>, grace_ms: u64) -> Result<u64> {
+    let shared = &namespace.shared;
+    let of_store = shared
+        .store_time_or_own()
+        .await?
+        .0
+        .saturating_add(STORE_DATE_RESOLUTION_MS);
+    let now = shared.clock.now().0.min(of_store);
+    purge(
+        namespace,
+        Purge::Expired(Timestamp(now.saturating_sub_unsigned(grace_ms))),
+    )
+    .await
+}
+
+/// Purges all soft-deleted documents; with `if_needed`, only if their number or their share reaches its threshold.
+async fn purge_soft_deleted(namespace: &Arc<Namespace>, if_needed: bool) -> Result<u64> {
+    if !may_purge(namespace, Purge::SoftDeleted) {
+        return Ok(0);
+    }
+    if if_needed {
+        let counts = read::count_rows(namespace).await?;
+        let (policy, hidden) = (
+            namespace.merge_policy(&counts.view.state),
+            counts.soft_deleted,
+        );
+        if hidden < policy.dead_rows
+            && 100 * hidden < policy.dead_percent * (hidden + counts.visible())
+        {
+            return Ok(0);
+        }
+    }
+    purge(namespace, Purge::SoftDeleted).await
+}
+
+/// Whether the cached view is writable and may hold such documents.
+fn may_purge(namespace: &Namespace, purge: Purge) -> bool {
+    let view = namespace.view();
+    let is_writable = view.state.life == Lifecycle::Live && !view.state.settings().read_only;
+    let Some(cutoff) = purge.cutoff(&view.schema).filter(|_| is_writable) else {
+        return false;
+    };
+    let mut earliest = view
+        .state
+        .segments
+        .iter()
+        .filter_map(|segment| segment.stats.earliest(cutoff.attr));
+    earliest.any(|time| time <= cutoff.until)
+        || view
+            .tail
+            .chunks
+            .iter()
+            .any(|chunk| rows::due(chunk.rows(), cutoff).next().is_some())
+}
+
+async fn purge(namespace: &Arc<Namespace>, purge: Purge) -> Result<u64> {
+    let batch = Arc::new(WriteBatch {
+        purge: Some(purge),
+        ..WriteBatch::default()
+    });
+    let (request, mut total) = (WriteRequest { batch, key: None }, 0);
+    loop {
+        let outcome = write::write(namespace, request.clone()).await?;
+        let n_rows = outcome.rows_deleted.unwrap_or(0);
+        namespace.shared.metrics.write.count_purged(purge, n_rows);
+        total += n_rows;
+        if !outcome.rows_remaining {
+            return Ok(total);
+        }
+        // Without a flush, the next round would read the same rows again.
+        let handle = Arc::clone(namespace);
+        namespace
+            .shared
+            .run_detached(async move { maintain::flush(&handle).await })
+            .await?;
+    }
+}

@@ -1,0 +1,137 @@
+//! Finds the expired and soft-deleted rows of a view. Segments whose statistics show none are not read.
+
+use std::sync::Arc;
+
+use futures::future;
+use futures::stream::TryStreamExt;
+
+use super::handle::Namespace;
+use super::lost::of_segment;
+use super::node::SEGMENTS_AT_ONCE;
+use super::view::View;
+use super::visibility::Visibility;
+use crate::error::{Error, ErrorKind, Result};
+use crate::filter::RowMask;
+use crate::format::segment::Schedule;
+use crate::lsm::Segment;
+use crate::rows;
+use crate::segment::{SegmentBatch, SegmentReader};
+use crate::store::cache::{Purpose, ScanShare};
+use crate::types::DocId;
+use crate::types::system::{Cutoff, Cutoffs};
+
+impl Namespace {
+    /// The predicates that hide rows by this node's clock.
+    pub(crate) fn cutoffs(&self, view: &View) -> Cutoffs {
+        Cutoffs::at(&view.schema, self.shared.clock.now())
+    }
+
+    /// The rows of a view that `cutoffs` leave visible. Errors: from the readers, naming the segment. Cancel safe.
+    pub(crate) async fn visibility(&self, view: &View, cutoffs: Cutoffs) -> Result<Visibility> {
+        let live = self.live_rows(view).await?;
+        if cutoffs.is_empty() {
+            return Ok(Visibility::of(live));
+        }
+        // The lock lets concurrent queries share one computation.
+        let mut cached = view.visibility.lock().await;
+        if let Some(known) = cached
+            .as_ref()
+            .filter(|known| known.period.holds_for(cutoffs))
+        {
+            return Ok(known.clone());
+        }
+        let visibility = Box::pin(self.hide(view, live, cutoffs)).await?;
+        Ok(cached.insert(visibility).clone())
+    }
+
+    /// Like [`Self::visibility`], among the given `live` rows and without caching.
+    pub(crate) async fn hide(
+        &self,
+        view: &View,
+        live: Arc<[Arc<RowMask>]>,
+        cutoffs: Cutoffs,
+    ) -> Result<Visibility> {
+        let mut visibility = Visibility::of(live);
+        visibility.period.cutoffs = cutoffs;
+        let mut due = Vec::new();
+        for (number, reader) in view.segments.iter().enumerate() {
+            for cutoff in cutoffs.iter() {
+                match reader.segment().stats.earliest(cutoff.attr) {
+                    Some(time) if time > cutoff.until => visibility.note_next(time),
+                    Some(_) if visibility.segments[number].count() > 0 => {
+                        due.push((number, cutoff))
+                    }
+                    _ => {}
+                }
+            }
+        }
+        let compute = &self.shared.compute;
+        for due in due.chunks(SEGMENTS_AT_ONCE) {
+            let loads = due.iter().map(|&(number, cutoff)| async move {
+                let schedule = self.schedule(&view.segments[number], cutoff).await?;
+                Ok::<_, Error>((number, cutoff, schedule))
+            });
+            let schedules = future::try_join_all(loads).await?;
+            let n_bytes = schedules
+                .iter()
+                .map(|(.., schedule)| schedule.memory_bytes())
+                .sum();
+            let apply = move || {
+                for (number, cutoff, schedule) in schedules {
+                    visibility.hide_in_segment(number, cutoff, &schedule);
+                }
+                visibility
+            };
+            visibility = compute.run_sized(n_bytes, apply).await?;
+        }
+        let tail = view.tail.clone();
+        let count = move || {
+            visibility.hide_in_tail(&tail);
+            visibility
+        };
+        compute.run_sized(view.tail.memory_bytes, count).await
+    }
+
+    /// The ids of a segment's due rows, less its committed deletions. Errors: from the reader. Cancel safe.
+    pub(crate) async fn due_ids(
+        &self,
+        segment: &Segment,
+        reader: &SegmentReader,
+        cutoff: Cutoff,
+    ) -> Result<Vec<DocId>> {
+        let schedule = self.schedule(reader, cutoff).await?;
+        let deleted = self.read_deletions(segment).await?;
+        let due = schedule.due(cutoff.until);
+        if let Some(ids) = schedule.ids() {
+            let live = due.zip(ids).filter(|(row, _)| !deleted.contains(*row));
+            return Ok(live.map(|(_, id)| id.clone()).collect());
+        }
+        let mut due: Vec<u32> = due.filter(|row| !deleted.contains(*row)).collect();
+        due.sort_unstable();
+        let ids =
+            |read: SegmentBatch| Ok(Vec::from_iter(rows::ids_of(rows::id_column(&read.batch))));
+        let uncached = Purpose::Scan(ScanShare::new(0));
+        reader
+            .columns(&[], true, Some(due.into()), &uncached, ids)
+            .await?
+            .try_concat()
+            .await
+    }
+
+    /// Loads a schedule that covers `cutoff`. Errors: from the reader, naming the segment. Cancel safe.
+    async fn schedule(&self, reader: &SegmentReader, cutoff: Cutoff) -> Result<Arc<Schedule>> {
+        let load = async {
+            match reader.stored_schedule(cutoff.attr).await {
+                Ok(Some(stored)) if stored.covers(cutoff.until) => return Ok(stored),
+                Ok(_) => {}
+                Err(error) if error.kind() == ErrorKind::Corrupted => {
+                    self.shared.note_damage(&error)
+                }
+                Err(error) => return Err(error),
+            }
+            reader.column_schedule(cutoff.attr).await
+        };
+        load.await
+            .map_err(|error| of_segment(error, reader.segment()))
+    }
+}

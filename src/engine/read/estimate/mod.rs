@@ -1,0 +1,269 @@
+//! Predicts the cost of a query from the log's state and the cache, without I/O.
+//!
+//! The model replays the reads of a query on each segment's layout. Rows, terms and clusters, which only the data could name, get
+//! pseudo-random stand-ins. Must not know: the store. Read `model.rs` for the steps of a query, then `trace.rs` for their requests.
+
+mod model;
+mod trace;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use self::model::SegmentModel;
+use self::trace::{Stage, Trace};
+use super::subquery::{self, BoundAsk, BoundSubquery};
+use crate::error::Result;
+use crate::lsm::state::Lifecycle;
+use crate::namespace::{Namespace, Repetition, View, not_found};
+use crate::query::BoundRank;
+use crate::query::request::{Consistency, QueryRequest};
+use crate::segment::SegmentReader;
+use crate::store::StoreKind;
+use crate::vector::ivf::SearchWork;
+
+/// Segments that are modelled; the others are assumed to cost the same.
+const SEGMENTS_MAX: usize = 64;
+/// Requests and waves that open a namespace, besides its unflushed slots: the name, the manifest hint, the end of the log.
+const OPEN_REQUESTS: u64 = 5;
+const OPEN_WAVES: u64 = 2;
+/// Typical size of a manifest: a base, and a reference with statistics for each segment.
+const MANIFEST_BYTES: u64 = 1_500;
+const SEGMENT_REFERENCE_BYTES: u64 = 1_200;
+/// Typical latency of a wave, milliseconds.
+const WAVE_MS_HTTP: f64 = 30.0;
+const WAVE_MS_LOCAL: f64 = 0.1;
+/// Typical CPU time in milliseconds: of a request, of a distance or a scanned row, and of a byte from the store.
+const REQUEST_MS: f64 = 0.1;
+const ROW_MS: f64 = 2e-5;
+const BYTE_MS: f64 = 2e-6;
+
+/// The store traffic of a query.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct StoreCost {
+    /// Requests.
+    pub requests: u64,
+    /// Bytes read.
+    pub bytes: u64,
+    /// Sequential waves of requests.
+    pub waves: u64,
+}
+
+/// The predicted cost of a query.
+#[derive(Debug, Clone, PartialEq, Default)]
+pub struct Estimate {
+    /// The cost on a node that has neither opened the namespace nor cached any of it.
+    pub cold: StoreCost,
+    /// The cost on this node, as its cache is.
+    pub cached: StoreCost,
+    /// The work of the vector searches.
+    pub work: SearchWork,
+    /// The duration on this node, milliseconds.
+    pub duration_ms: f64,
+    /// The approximate number of documents.
+    pub rows: u64,
+    /// The largest number of rows that a subquery collects.
+    pub limit: usize,
+    /// Whether a subquery has a filter.
+    pub is_filtered: bool,
+    /// The smallest share of rows that the filter of an approximate vector search keeps; `None` without such a search.
+    pub vector_selectivity: Option<f64>,
+}
+
+/// Estimates a request on the view that this node last saw. Errors: `InvalidRequest` as for the query; `NotFound`.
+pub(crate) fn estimate(namespace: &Namespace, request: &QueryRequest) -> Result<Estimate> {
+    let (view, shared) = (namespace.view(), &namespace.shared);
+    if view.state.life != Lifecycle::Live {
+        return Err(not_found(&namespace.name));
+    }
+    let asks = subquery::bind_all(request, &view.schema)?;
+    let is_remote = shared.bucket.kind() == StoreKind::Http;
+    let replay = |is_cold| {
+        Replay::of(&view, &asks, |reader| {
+            Trace::new(reader, &view.schema, is_remote, is_cold)
+        })
+    };
+    let cold = replay(true);
+    let repetition =
+        shared
+            .results
+            .repetition(namespace.id(), request, &view, namespace.cutoffs(&view));
+    let cached = match repetition {
+        Repetition::New => replay(false).cost,
+        Repetition::SameSegments | Repetition::SameResult => StoreCost::default(),
+    };
+    let is_fresh = match request.consistency {
+        Consistency::Strong => false,
+        Consistency::Eventual {
+            max_staleness_seconds,
+        } => namespace.staleness_ms() / 1_000 < max_staleness_seconds,
+        Consistency::Session { min_seq } => min_seq <= view.seq,
+    };
+    let cached = if is_fresh {
+        cached
+    } else {
+        with_freshness_check(cached, is_remote)
+    };
+    let computed = if repetition == Repetition::SameResult {
+        0
+    } else {
+        cold.work.distances() + cold.scanned_rows
+    };
+    let wave_ms = if is_remote {
+        WAVE_MS_HTTP
+    } else {
+        WAVE_MS_LOCAL
+    };
+    let limits = asks.iter().filter_map(|ask| match &ask.bound {
+        BoundSubquery::Rows(query) => Some(query.offset + query.limit),
+        _ => None,
+    });
+    Ok(Estimate {
+        cold: with_opening(cold.cost, &view),
+        cached,
+        work: cold.work,
+        duration_ms: REQUEST_MS
+            + wave_ms * cached.waves as f64
+            + ROW_MS * computed as f64
+            + BYTE_MS * cached.bytes as f64,
+        rows: live_rows(&view),
+        limit: limits.max().unwrap_or(0),
+        is_filtered: asks.iter().any(|ask| ask.plain.filter().is_some()),
+        vector_selectivity: cold.vector_selectivity,
+    })
+}
+
+fn live_rows(view: &View) -> u64 {
+    view.tail.live_rows
+        + view
+            .state
+            .segments
+            .iter()
+            .map(|segment| segment.live_rows())
+            .sum::<u64>()
+}
+
+/// Adds the probe of the log, which runs beside the query on a remote store.
+fn with_freshness_check(cost: StoreCost, is_remote: bool) -> StoreCost {
+    let waves = if is_remote {
+        cost.waves.max(1)
+    } else {
+        cost.waves + 1
+    };
+    StoreCost {
+        requests: cost.requests + 1,
+        waves,
+        ..cost
+    }
+}
+
+fn with_opening(cost: StoreCost, view: &View) -> StoreCost {
+    let n_slots = view.seq.0.saturating_sub(view.state.flushed_seq.0);
+    StoreCost {
+        requests: cost.requests + OPEN_REQUESTS + n_slots,
+        bytes: cost.bytes
+            + MANIFEST_BYTES
+            + SEGMENT_REFERENCE_BYTES * view.segments.len() as u64
+            + view.tail.live_bytes,
+        // Footers are read beside the log.
+        waves: OPEN_WAVES + cost.waves.saturating_sub(1),
+    }
+}
+
+/// The modelled execution of a request on all segments.
+#[derive(Debug, Default)]
+struct Replay {
+    cost: StoreCost,
+    work: SearchWork,
+    /// Rows that are scored or aggregated one by one, vectors aside.
+    scanned_rows: u64,
+    vector_selectivity: Option<f64>,
+}
+
+impl Replay {
+    fn of<'a>(
+        view: &'a View,
+        asks: &[BoundAsk<'_>],
+        trace: impl Fn(&'a SegmentReader) -> Trace<'a>,
+    ) -> Self {
+        let sample = view
+            .segments
+            .iter()
+            .step_by(view.segments.len().div_ceil(SEGMENTS_MAX).max(1));
+        let mut models: Vec<SegmentModel<'_>> = sample
+            .map(|reader| SegmentModel::new(trace(reader), &view.schema))
+            .collect();
+        let scale = view.segments.len() as f64 / models.len().max(1) as f64;
+        let mut replay = Self::default();
+        for ask in asks {
+            if let Some(translation) = &ask.translation {
+                models
+                    .iter_mut()
+                    .for_each(|model| model.spell(&translation.words));
+            }
+            let facets = ask
+                .facets
+                .iter()
+                .map(|facet| BoundSubquery::Totals(Arc::clone(facet)))
+                .collect::<Vec<_>>();
+            for subquery in [&ask.bound].into_iter().chain(&facets) {
+                replay.add(view, subquery, &mut models, scale);
+            }
+        }
+        let scaled = |count: fn(&Trace<'_>) -> u64| {
+            (scale * models.iter().map(|model| count(&model.trace)).sum::<u64>() as f64) as u64
+        };
+        let stages: BTreeSet<Stage> = models
+            .iter()
+            .flat_map(|model| &model.trace.stages)
+            .copied()
+            .collect();
+        replay.cost = StoreCost {
+            requests: scaled(|trace| trace.requests),
+            bytes: scaled(|trace| trace.bytes),
+            waves: stages.len() as u64,
+        };
+        replay
+    }
+
+    fn add(
+        &mut self,
+        view: &View,
+        subquery: &BoundSubquery,
+        models: &mut [SegmentModel<'_>],
+        scale: f64,
+    ) {
+        let matching: Vec<f64> = models
+            .iter()
+            .map(|model| model.matching(subquery.filter()))
+            .collect();
+        let in_segments = scale * matching.iter().sum::<f64>();
+        let selectivity = match (subquery.filter(), live_rows(view) - view.tail.live_rows) {
+            (None, _) => 1.0,
+            (Some(_), 0) => model::TAIL_SELECTIVITY,
+            (Some(_), rows) => (in_segments / rows as f64).min(1.0),
+        };
+        let in_tail = selectivity * view.tail.live_rows as f64;
+        let all = (in_segments + in_tail).max(1.0);
+        for (model, matching) in models.iter_mut().zip(matching) {
+            self.work.add(model.run(subquery, matching, all));
+        }
+        match subquery {
+            BoundSubquery::Rows(query) if matches!(query.rank, BoundRank::Vector { .. }) => {
+                self.work.add(SearchWork::exact(in_tail as usize));
+                if matches!(query.rank, BoundRank::Vector { exact: false, .. })
+                    && query.filter.is_some()
+                {
+                    self.vector_selectivity = Some(
+                        self.vector_selectivity
+                            .map_or(selectivity, |other| other.min(selectivity)),
+                    );
+                }
+            }
+            // Posting lists and sorted indexes skip most rows.
+            BoundSubquery::Rows(_) => {
+                self.scanned_rows += view.tail.live_rows + in_segments as u64 / 16
+            }
+            _ => self.scanned_rows += all as u64,
+        }
+    }
+}

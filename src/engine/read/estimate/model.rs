@@ -1,0 +1,489 @@
+//! The reads that each kind of query makes in one segment. Mirrors `near.rs`, `text.rs`, `segment.rs`, `totals.rs` and `fetch.rs`.
+
+use super::super::fetch;
+use super::super::joined_index::joined_index;
+use super::super::near::{Strategy, strategy_for};
+use super::super::subquery::BoundSubquery;
+use super::trace::{Read, Stage, Trace, Unit, draw};
+use crate::filter::{self, BoundFilter, Columns, Target, Verdict};
+use crate::format::segment::Region;
+use crate::index::{self, IndexCoverage};
+use crate::query::order::{BoundOrder, OrderBy};
+use crate::query::search::typos::Word;
+use crate::query::{BoundQuery, BoundRank, BoundTotals};
+use crate::segment::{VECTOR_WINDOW_BYTES, is_id_leaf};
+use crate::types::{AttrId, AttributeType, NamespaceSchema, ScalarType};
+use crate::vector::ivf::{MISSED, SearchWork, cluster_count};
+
+/// Assumed selectivity of a filter if no segment has statistics.
+pub(super) const TAIL_SELECTIVITY: f64 = 0.1;
+/// Stand-ins for scattered rows or clusters; more touch nearly every block anyway.
+const DRAWS_MAX: f64 = 512.0;
+const PAGE_ROWS: f64 = 1_024.0;
+const ID_BLOCK_BYTES: f64 = 65_536.0;
+const DICTIONARY_BLOCK_BYTES: f64 = 16_384.0;
+/// Small clusters are fetched in runs of this size.
+const CODE_PIECE_BYTES: f64 = 65_536.0;
+/// Clusters probed for ten neighbours, over the root of their number: typical of embeddings.
+const PROBES: f64 = 2.0;
+/// Candidates that are reranked for each wanted row.
+const RERANKED: f64 = 1.6;
+/// Words up to this length are taken to be common; the shares of rows that common and other words occur in.
+const COMMON_LETTERS: usize = 3;
+const COMMON_SHARE: f64 = 0.3;
+const RARE_SHARE: f64 = 0.01;
+
+/// A query's progress in one segment.
+pub(super) struct SegmentModel<'a> {
+    pub(super) trace: Trace<'a>,
+    schema: &'a NamespaceSchema,
+    rows: f64,
+}
+
+impl<'a> SegmentModel<'a> {
+    pub(super) fn new(trace: Trace<'a>, schema: &'a NamespaceSchema) -> Self {
+        Self {
+            rows: trace.reader.segment().rows as f64,
+            trace,
+            schema,
+        }
+    }
+
+    /// The expected number of live rows that match a filter.
+    pub(super) fn matching(&self, filter: Option<&BoundFilter>) -> f64 {
+        let segment = self.trace.reader.segment();
+        let lookup = |attr| {
+            self.trace
+                .known
+                .as_ref()
+                .map_or(IndexCoverage::Not, |known| known.footer().indexed(attr))
+        };
+        segment.live_rows() as f64
+            * filter.map_or(1.0, |filter| {
+                index::selectivity(filter, &segment.stats, segment.rows, &lookup)
+            })
+    }
+
+    /// Looks up the words of a search box, assuming that none is misspelled.
+    pub(super) fn spell(&mut self, words: &[Word]) {
+        for (name, attribute) in &self.schema.attributes {
+            let terms = words
+                .iter()
+                .flat_map(|word| &word.terms)
+                .filter(|term| term.attribute == *name);
+            let mut tokens: Vec<Box<str>> = terms.map(|term| term.token.clone()).collect();
+            tokens.sort_unstable();
+            if !tokens.is_empty() {
+                self.postings(attribute.id, &tokens, None);
+            }
+        }
+    }
+
+    /// Runs a subquery that matches `matching` rows here and `all` in the namespace.
+    pub(super) fn run(&mut self, subquery: &BoundSubquery, matching: f64, all: f64) -> SearchWork {
+        if let BoundSubquery::Rows(query) = subquery {
+            // Scores need the statistics of pruned segments too.
+            query
+                .texts
+                .iter()
+                .for_each(|text| self.postings(text.attr, &text.tokens, text.prefix.as_deref()));
+        }
+        let segment = self.trace.reader.segment();
+        if subquery
+            .filter()
+            .is_some_and(|filter| filter::prune(filter, &segment.stats) == Verdict::Never)
+        {
+            return SearchWork::default();
+        }
+        if let Some(filter) = subquery.filter() {
+            self.filter(filter, matching);
+        }
+        match subquery {
+            BoundSubquery::Rows(query) => return self.rank(query, matching, all),
+            BoundSubquery::Totals(totals) => self.totals(totals, matching),
+            BoundSubquery::Recall(_) => {}
+        }
+        SearchWork::default()
+    }
+
+    fn filter(&mut self, filter: &BoundFilter, matching: f64) {
+        let mut residual = Columns::default();
+        let is_cached = self.trace.is_warm() && self.trace.reader.has_selected(filter);
+        self.leaves(filter, is_cached, &mut residual);
+        let is_narrowed = !matches!(filter, BoundFilter::Matches { .. } | BoundFilter::Not(_));
+        let rows = if is_narrowed {
+            2.0 * matching
+        } else {
+            self.rows
+        };
+        self.documents(Stage::Residual, &residual, rows);
+    }
+
+    /// Reads the indexes of a filter, and collects the columns that it must test row by row.
+    fn leaves(&mut self, filter: &BoundFilter, is_cached: bool, residual: &mut Columns) {
+        let segment = self.trace.reader.segment();
+        let (attr, n_values) = match filter {
+            _ if filter::prune(filter, &segment.stats) != Verdict::Maybe => return,
+            BoundFilter::And(children) | BoundFilter::Or(children) => {
+                return children
+                    .iter()
+                    .for_each(|child| self.leaves(child, is_cached, residual));
+            }
+            BoundFilter::Not(child) => return self.leaves(child, is_cached, residual),
+            BoundFilter::Tokens { attr, test } => {
+                let tokens: Vec<Box<str>> = test
+                    .asked
+                    .counts()
+                    .into_iter()
+                    .map(|(token, _)| token)
+                    .collect();
+                if !is_cached {
+                    self.postings(
+                        *attr,
+                        &tokens,
+                        test.asked.prefix.as_ref().map(|(_, prefix)| &**prefix),
+                    );
+                }
+                return residual
+                    .attrs
+                    .extend((!test.ignores_positions()).then_some(attr));
+            }
+            leaf if is_id_leaf(leaf) => {
+                let reads = self.scattered(
+                    Region::Ids,
+                    if is_cached {
+                        0.0
+                    } else {
+                        (leaf.parts() as f64 - 1.0).max(1.0)
+                    },
+                    ID_BLOCK_BYTES,
+                );
+                return self.trace.read(Stage::Directory, Unit::Blocks, reads);
+            }
+            BoundFilter::Compare {
+                target: Target::Attribute(attr),
+                comparison: filter::Comparison::Eq,
+                ..
+            } => (*attr, Some(1)),
+            BoundFilter::In {
+                target: Target::Attribute(attr),
+                members,
+            } => (*attr, Some(members.len())),
+            BoundFilter::Compare {
+                target: Target::Attribute(attr),
+                ..
+            }
+            | BoundFilter::Matches {
+                target: Target::Attribute(attr),
+                ..
+            }
+            | BoundFilter::AnyElement { attr, .. }
+            | BoundFilter::Missing(attr) => (*attr, None),
+            other => return other.columns(residual),
+        };
+        let region = Region::Index(attr);
+        match n_values.filter(|_| self.has_dictionary(attr)) {
+            _ if self.trace.layout.ranges(region).is_empty() => filter.columns(residual),
+            _ if is_cached => {}
+            Some(n_values) => {
+                let list_bytes = self.matching(Some(filter)) / n_values as f64;
+                let (entries, lists) = (
+                    self.scattered(region, n_values as f64, DICTIONARY_BLOCK_BYTES),
+                    self.scattered(region, n_values as f64, list_bytes),
+                );
+                self.trace.read(Stage::Directory, Unit::Blocks, entries);
+                self.trace.read(Stage::Lists, Unit::Blocks, lists);
+            }
+            None => self.read_whole(Stage::Directory, region),
+        }
+    }
+
+    fn has_dictionary(&self, attr: AttrId) -> bool {
+        let kind = self.schema.by_id(attr).map(|attribute| attribute.kind);
+        matches!(
+            kind,
+            Some(
+                AttributeType::Scalar(ScalarType::String | ScalarType::Uuid)
+                    | AttributeType::Array(_)
+            )
+        )
+    }
+
+    fn postings(&mut self, attr: AttrId, tokens: &[Box<str>], prefix: Option<&str>) {
+        let (terms, lists) = (Region::Terms(attr), Region::Postings(attr));
+        let (trace, all) = (&self.trace, || {
+            tokens.iter().map(|token| &**token).chain(prefix)
+        });
+        let mut blocks: Vec<Read> = match trace
+            .known
+            .as_ref()
+            .and_then(|known| known.footer().text(attr))
+        {
+            Some(index) => index
+                .blocks(tokens, prefix)
+                .into_iter()
+                .map(|block| (terms, block))
+                .collect(),
+            None => all()
+                .filter_map(|token| trace.at(terms, position_of(token), DICTIONARY_BLOCK_BYTES))
+                .collect(),
+        };
+        blocks.extend(trace.whole(Region::Lengths(attr)));
+        let list_bytes = |token: &str| {
+            self.rows
+                * if token.chars().count() <= COMMON_LETTERS {
+                    COMMON_SHARE
+                } else {
+                    RARE_SHARE
+                }
+        };
+        let reads = match trace
+            .known
+            .as_ref()
+            .and_then(|known| known.posting_lists(attr, tokens, prefix))
+        {
+            Some(exact) => exact.into_iter().map(|list| (lists, list)).collect(),
+            None => all()
+                .filter_map(|token| trace.at(lists, position_of(token), list_bytes(token)))
+                .collect(),
+        };
+        self.trace.read(Stage::Directory, Unit::Pieces, blocks);
+        self.trace.read(Stage::Lists, Unit::Pieces, reads);
+    }
+
+    fn totals(&mut self, totals: &BoundTotals, matching: f64) {
+        let mut columns = Columns::default();
+        columns.attrs.extend(totals.attributes());
+        let is_scalar = |attr: &AttrId| {
+            self.schema
+                .by_id(*attr)
+                .is_some_and(|attribute| matches!(attribute.kind, AttributeType::Scalar(_)))
+        };
+        match columns
+            .attrs
+            .iter()
+            .all(|attr| is_scalar(attr) && self.trace.layout.bytes(Region::Index(*attr)) > 0)
+        {
+            true => columns
+                .attrs
+                .iter()
+                .for_each(|attr| self.read_whole(Stage::Ranking, Region::Index(*attr))),
+            false => self.documents(Stage::Ranking, &columns, matching),
+        }
+    }
+
+    fn rank(&mut self, query: &BoundQuery, matching: f64, all: f64) -> SearchWork {
+        let wanted = query.wanted() as f64;
+        let mut columns = fetch::wanted(query);
+        let winners = (query.limit as f64).min(all) * matching / all;
+        let mut work = SearchWork::default();
+        match &query.rank {
+            BoundRank::Vector {
+                attribute, exact, ..
+            } => {
+                work = self.nearest(*attribute, *exact, wanted, matching, all);
+                columns.id = !columns.attrs.is_empty();
+                let ids = self.scattered(
+                    Region::Ids,
+                    if columns.id { 0.0 } else { winners },
+                    ID_BLOCK_BYTES,
+                );
+                self.trace.read(Stage::Candidates, Unit::Pieces, ids);
+            }
+            // The winners are neighbours, so they share a page.
+            BoundRank::Order(order)
+                if order.by_id().is_some() && matching > self.rows / PAGE_ROWS * wanted =>
+            {
+                let pages = (wanted * self.rows / matching / PAGE_ROWS).ceil();
+                self.documents(
+                    Stage::Candidates,
+                    &Columns {
+                        id: true,
+                        ..Columns::default()
+                    },
+                    pages,
+                );
+                self.documents(Stage::Attributes, &columns, winners.min(pages));
+                return work;
+            }
+            BoundRank::Order(order) => self.order(order, wanted.min(matching), matching),
+        }
+        self.documents(Stage::Attributes, &columns, winners);
+        work
+    }
+
+    fn order(&mut self, order: &BoundOrder, wanted: f64, matching: f64) {
+        let mut columns = Columns::default();
+        order.columns(&mut columns);
+        columns.id = true;
+        if order.is_by_text_alone() {
+            let ids = self.scattered(Region::Ids, wanted, ID_BLOCK_BYTES);
+            return self.trace.read(Stage::Candidates, Unit::Pieces, ids);
+        }
+        let is_indexed = |attr: &AttrId| self.trace.layout.bytes(Region::Index(*attr)) > 0;
+        let candidates = match (&order.by, order.by_sparse()) {
+            (_, Some((attr, query))) => {
+                let lists = self.scattered(
+                    Region::Index(attr),
+                    query.len() as f64,
+                    self.rows * RARE_SHARE,
+                );
+                self.trace.read(Stage::Lists, Unit::Blocks, lists);
+                wanted
+            }
+            (OrderBy::Keys(_), _)
+                if order.per.is_none() && columns.attrs.iter().all(is_indexed) =>
+            {
+                columns
+                    .attrs
+                    .iter()
+                    .for_each(|attr| self.read_whole(Stage::Ranking, Region::Index(*attr)));
+                wanted
+            }
+            _ => matching,
+        };
+        self.documents(Stage::Candidates, &columns, candidates);
+    }
+
+    fn nearest(
+        &mut self,
+        attr: AttrId,
+        is_exact: bool,
+        wanted: f64,
+        matching: f64,
+        all: f64,
+    ) -> SearchWork {
+        let (reader, column) = (self.trace.reader, Region::Column(Some(attr)));
+        let (scan, codes) = (Region::ScanCodes(attr), Region::RowCodes(attr));
+        let has_index = !is_exact && self.trace.layout.bytes(scan) > 0;
+        let own = (wanted * matching / all).max(1.0);
+        let (n_clusters, near) = match reader.cached_clusters(attr) {
+            Some(known) => (
+                known.clusters.len(),
+                known.clusters.clusters_near_matching(
+                    own.ceil() as usize,
+                    matching as usize,
+                    MISSED,
+                ),
+            ),
+            None => {
+                let (n_clusters, neighbours) = (
+                    cluster_count(self.rows as usize),
+                    own * self.rows / matching.max(1.0),
+                );
+                let near = (PROBES * (n_clusters as f64).sqrt() * (neighbours / 10.0).powf(0.3))
+                    .max(10.0 * neighbours * n_clusters as f64 / self.rows);
+                (n_clusters, (near.ceil() as usize).min(n_clusters))
+            }
+        };
+        let mut work = SearchWork::default();
+        let strategy =
+            has_index.then(|| strategy_for(n_clusters, near, matching as usize, wanted as usize));
+        if has_index {
+            let centroids = self.trace.whole(Region::Centroids(attr));
+            self.trace.read(Stage::Directory, Unit::Pieces, centroids);
+        }
+        let compared = match strategy {
+            None | Some(Strategy::ExactScan) => matching,
+            Some(strategy) => {
+                let (probed, scored) = match strategy {
+                    Strategy::CodesByRow => (matching.min(n_clusters as f64), matching),
+                    _ => (near as f64, self.rows * near as f64 / n_clusters as f64),
+                };
+                (work.clusters, work.codes) = (probed as u64, scored as u64);
+                if !(self.trace.is_warm() && joined_index(reader, attr).is_some()) {
+                    let piece = |region| {
+                        (self.trace.layout.bytes(region) as f64 / n_clusters as f64)
+                            .max(CODE_PIECE_BYTES / 2.0)
+                    };
+                    let mut reads = self.scattered(codes, probed, piece(codes));
+                    reads.extend(if strategy == Strategy::CodesByRow {
+                        self.trace.whole(scan)
+                    } else {
+                        self.scattered(scan, probed, piece(scan))
+                    });
+                    self.trace.read(Stage::Ranking, Unit::Pieces, reads);
+                }
+                (RERANKED * wanted * matching / all).min(matching)
+            }
+        };
+        work.vectors = compared.ceil() as u64;
+        if compared * 8.0 >= self.rows || compared > DRAWS_MAX {
+            for (_, chunk) in self.trace.whole(column) {
+                for start in chunk.clone().step_by(VECTOR_WINDOW_BYTES as usize) {
+                    let window = start..chunk.end.min(start + VECTOR_WINDOW_BYTES);
+                    self.trace
+                        .read(Stage::Candidates, Unit::Blocks, vec![(column, window)]);
+                }
+            }
+            return work;
+        }
+        let vectors = self.scattered(
+            column,
+            compared,
+            self.trace.layout.bytes(column) as f64 / self.rows,
+        );
+        let requests = self.trace.requests;
+        self.trace.read(Stage::Candidates, Unit::Bytes, vectors);
+        if self.trace.requests > requests {
+            let checksums = self.scattered(Region::Checksums(attr), compared, 4.0);
+            self.trace.read(Stage::Candidates, Unit::Blocks, checksums);
+        }
+        work
+    }
+
+    /// Reads the pages of `n_rows` scattered rows.
+    fn documents(&mut self, stage: Stage, columns: &Columns, n_rows: f64) {
+        let regions = columns
+            .attrs
+            .iter()
+            .copied()
+            .map(Some)
+            .chain(columns.id.then_some(None))
+            .map(Region::Column);
+        let mut reads = Vec::new();
+        for region in regions {
+            let row_bytes = self.trace.layout.bytes(region) as f64 / self.rows;
+            let pages = self.scattered(
+                region,
+                n_rows,
+                (row_bytes * PAGE_ROWS).min(4.0 * ID_BLOCK_BYTES),
+            );
+            // A column chunk starts with its dictionary.
+            let chunks = self.trace.whole(region).into_iter().take(pages.len());
+            reads.extend(
+                chunks
+                    .map(|(region, chunk)| (region, chunk.start..chunk.start + 1))
+                    .chain(pages),
+            );
+        }
+        if !reads.is_empty() {
+            self.trace.read(stage, Unit::Blocks, reads);
+        }
+    }
+
+    fn read_whole(&mut self, stage: Stage, region: Region) {
+        let reads = self.trace.whole(region);
+        self.trace.read(stage, Unit::Blocks, reads);
+    }
+
+    /// Stand-ins for `count` pieces of a region. Each region gets the same positions, as the same rows would.
+    fn scattered(&self, region: Region, count: f64, n_bytes: f64) -> Vec<Read> {
+        if count > DRAWS_MAX {
+            return self.trace.whole(region);
+        }
+        let seed = self.trace.reader.segment().index.hash.to_le_bytes();
+        let draws = 1..=(count + draw(&seed, 0)) as u64;
+        draws
+            .filter_map(|number| self.trace.at(region, draw(&seed, number), n_bytes))
+            .collect()
+    }
+}
+
+/// The place of a term in a dictionary, from 0 to 1: by its first letters if they are Latin, which keeps neighbours together.
+fn position_of(token: &str) -> f64 {
+    match token.as_bytes() {
+        [first @ b'a'..=b'z', rest @ ..] => (f64::from(first - b'a') + draw(rest, 0)) / 26.0,
+        other => draw(other, 0),
+    }
+}

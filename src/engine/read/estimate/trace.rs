@@ -1,0 +1,205 @@
+//! Turns the modelled reads of one segment into store requests, as the cache would: whole blocks, coalesced, less those it holds.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use crate::format::segment::{Layout, Region};
+use crate::segment::{CachedSegment, SegmentReader};
+use crate::store::cache::coalesce::{RequestLimits, coalesce};
+use crate::types::NamespaceSchema;
+use crate::types::limits::FILE_BLOCK_BYTES;
+
+/// A step of a query that waits for the one before. Each with a request is a wave.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Stage {
+    Footer,
+    Directory,
+    Lists,
+    Residual,
+    Ranking,
+    Candidates,
+    Attributes,
+}
+
+/// The unit in which ranges are fetched and cached.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Unit {
+    /// Whole blocks, which later reads share.
+    Blocks,
+    /// Whole blocks, of which only the range is kept.
+    Pieces,
+    /// The range itself.
+    Bytes,
+}
+
+/// A range of a region.
+pub(super) type Read = (Region, Range<u64>);
+
+/// The requests that a query makes to one segment.
+pub(super) struct Trace<'a> {
+    pub(super) reader: &'a SegmentReader,
+    pub(super) layout: Layout,
+    /// The segment's metadata, if it is in memory.
+    pub(super) known: Option<CachedSegment<'a>>,
+    is_cold: bool,
+    is_on_disk: bool,
+    /// Bytes that come with the footer, until it is read.
+    lead: Option<u64>,
+    /// Blocks that earlier reads have brought in: whether of the documents, and the number.
+    blocks: BTreeSet<(bool, u64)>,
+    pieces: BTreeSet<(Region, u64)>,
+    pub(super) stages: BTreeSet<Stage>,
+    pub(super) requests: u64,
+    pub(super) bytes: u64,
+}
+
+/// A number from 0 to 1 that depends only on the arguments.
+pub(super) fn draw(key: &[u8], number: u64) -> f64 {
+    (xxh3_64_with_seed(key, number) >> 11) as f64 / (1_u64 << 53) as f64
+}
+
+impl<'a> Trace<'a> {
+    /// Starts a trace; with `is_cold`, the cache counts as empty.
+    pub(super) fn new(
+        reader: &'a SegmentReader,
+        schema: &NamespaceSchema,
+        is_remote: bool,
+        is_cold: bool,
+    ) -> Self {
+        let (segment, known) = (reader.segment(), reader.cached());
+        let is_on_disk = !is_cold && known.is_none() && reader.is_on_disk();
+        let needs_footer = is_cold || (known.is_none() && !is_on_disk);
+        let mut trace = Self {
+            reader,
+            layout: known.as_ref().map_or_else(
+                || Layout::guess(segment, schema),
+                |known| Layout::of(known.footer()),
+            ),
+            known,
+            is_cold,
+            is_on_disk,
+            lead: needs_footer.then_some(if is_remote {
+                segment.footer.lead.min(segment.footer.offset)
+            } else {
+                0
+            }),
+            blocks: BTreeSet::new(),
+            pieces: BTreeSet::new(),
+            stages: BTreeSet::new(),
+            requests: 0,
+            bytes: 0,
+        };
+        // Opening a remote namespace prefetches the footers of pruned segments too.
+        if is_cold && is_remote {
+            trace.open();
+        }
+        trace
+    }
+
+    /// Whether the cache counts.
+    pub(super) fn is_warm(&self) -> bool {
+        !self.is_cold
+    }
+
+    /// Reads the footer, unless it is at hand.
+    fn open(&mut self) {
+        let Some(lead) = self.lead.take() else { return };
+        let footer = self.reader.segment().footer;
+        self.count(Stage::Footer, lead + footer.bytes);
+        let blocks = (footer.offset - lead).div_ceil(FILE_BLOCK_BYTES)
+            ..footer.offset.div_ceil(FILE_BLOCK_BYTES);
+        self.blocks
+            .extend(blocks.filter(|_| lead > 0).map(|block| (false, block)));
+    }
+
+    /// The ranges of a whole region.
+    pub(super) fn whole(&self, region: Region) -> Vec<Read> {
+        self.layout
+            .ranges(region)
+            .iter()
+            .map(|range| (region, range.clone()))
+            .collect()
+    }
+
+    /// The range of `n_bytes` at `position`, from 0 to 1, in a region.
+    pub(super) fn at(&self, region: Region, position: f64, n_bytes: f64) -> Option<Read> {
+        let ranges = self.layout.ranges(region);
+        let scaled = position * ranges.len() as f64;
+        let range = ranges.get(scaled as usize)?;
+        let n_bytes = (n_bytes.ceil() as u64).clamp(1, (range.end - range.start).max(1));
+        // Pieces tile their region.
+        let n_pieces = ((range.end - range.start) / n_bytes).max(1);
+        let start = range.start + n_bytes * (scaled.fract() * n_pieces as f64) as u64;
+        Some((region, start..start + n_bytes))
+    }
+
+    /// Makes the requests for ranges of one file that are read together.
+    pub(super) fn read(&mut self, stage: Stage, unit: Unit, mut reads: Vec<Read>) {
+        self.open();
+        reads.retain(|(region, range)| {
+            !range.is_empty()
+                && (unit == Unit::Blocks || self.pieces.insert((*region, range.start)))
+        });
+        reads.sort_unstable_by_key(|(_, range)| range.start);
+        let cached = self.known.as_ref().filter(|_| !self.is_cold);
+        let mut absent: Vec<Range<u64>> = Vec::new();
+        for of_region in reads
+            .chunk_by(|a, b| a.0 == b.0)
+            .filter(|_| !self.is_on_disk)
+        {
+            let region = of_region[0].0;
+            let is_documents = matches!(region, Region::Column(_));
+            let in_pieces = cached
+                .filter(|_| unit != Unit::Blocks)
+                .map_or(0.0, |cached| cached.share_in_pieces(region));
+            for (_, range) in of_region {
+                let holds =
+                    |range: &Range<u64>| cached.is_some_and(|cached| cached.holds(region, range));
+                if unit != Unit::Blocks && (holds(range) || draw(b"piece", range.start) < in_pieces)
+                {
+                    continue;
+                }
+                let blocks = range.start / FILE_BLOCK_BYTES..range.end.div_ceil(FILE_BLOCK_BYTES);
+                let file_bytes = if is_documents {
+                    self.reader.segment().parquet.bytes
+                } else {
+                    self.reader.segment().footer.offset
+                };
+                for block in blocks {
+                    let whole =
+                        block * FILE_BLOCK_BYTES..((block + 1) * FILE_BLOCK_BYTES).min(file_bytes);
+                    let is_new = match unit {
+                        Unit::Blocks => self.blocks.insert((is_documents, block)),
+                        Unit::Pieces | Unit::Bytes => !self.blocks.contains(&(is_documents, block)),
+                    };
+                    // The last byte tells a block from a piece that starts with it.
+                    if is_new && !whole.is_empty() && !holds(&(whole.end - 1..whole.end)) {
+                        absent.push(if unit == Unit::Bytes {
+                            whole.start.max(range.start)..whole.end.min(range.end)
+                        } else {
+                            whole
+                        });
+                    }
+                }
+            }
+        }
+        absent.sort_unstable_by_key(|range| range.start);
+        absent.dedup_by_key(|range| range.start);
+        for request in coalesce(&absent, RequestLimits::CACHE) {
+            self.count(
+                stage,
+                absent[request.end - 1]
+                    .end
+                    .saturating_sub(absent[request.start].start),
+            );
+        }
+    }
+
+    fn count(&mut self, stage: Stage, n_bytes: u64) {
+        self.stages.insert(stage);
+        self.requests += 1;
+        self.bytes += n_bytes;
+    }
+}

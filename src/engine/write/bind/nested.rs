@@ -1,0 +1,235 @@
+//! Flattens JSON objects into attributes named by their paths, as `types::nesting` describes.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::infer::VECTOR;
+use crate::error::{Error, Result};
+use crate::rows::raw;
+use crate::types::document::{RawAttributes, RawValue};
+use crate::types::nesting::{Container, is_below};
+use crate::types::{AttributeType, NamespaceSchema, RowSet, ScalarType, limits, schema};
+
+/// The type that holds the elements of a list of objects.
+const JSON_LIST: AttributeType = AttributeType::Array(ScalarType::String);
+
+/// Whether a value is stored as it is.
+pub(super) fn is_flat(schema: &NamespaceSchema, name: &str, value: &RawValue) -> bool {
+    let nesting = &schema.nesting;
+    let is_plain_name =
+        nesting.is_empty() || (nesting.get(name).is_none() && nesting.source_list(name).is_none());
+    is_plain_name && container_of(schema, name, value).is_none()
+}
+
+/// The container that a value introduces. An attribute that has another type, such as a sparse vector, keeps it.
+fn container_of(schema: &NamespaceSchema, name: &str, value: &RawValue) -> Option<Container> {
+    match value {
+        RawValue::Object(_) if name != VECTOR => {
+            schema.get(name).is_none().then_some(Container::Object)
+        }
+        RawValue::Array(items)
+            if name != VECTOR && matches!(items.first(), Some(RawValue::Object(_))) =>
+        {
+            // A copied schema declares the stored type.
+            let is_open = schema.get(name).is_none_or(|known| {
+                known.kind == AttributeType::ArrayUnknown
+                    || (known.kind == JSON_LIST && !known.filterable && known.full_text.is_none())
+            });
+            is_open.then_some(Container::List)
+        }
+        _ => None,
+    }
+}
+
+/// Checks that no attribute contradicts the containers.
+pub(super) fn check_paths(schema: &NamespaceSchema) -> Result<()> {
+    if schema.nesting.is_empty() {
+        return Ok(());
+    }
+    for (name, attribute) in &schema.attributes {
+        let kind = attribute.kind;
+        if schema.nesting.get(name) == Some(Container::Object) {
+            return Err(Error::invalid(format!(
+                "attribute `{name}`: expected an object in every document, found {kind}"
+            )));
+        }
+        if let Some(list) = schema.nesting.source_list(name)
+            && !matches!(kind, AttributeType::Array(_) | AttributeType::ArrayUnknown)
+        {
+            return Err(Error::invalid(format!(
+                "attribute `{name}`: expected a list type, as `{list}` is a list of objects, found {kind}"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// A builder of one document's flat attributes.
+pub(super) struct Flattener<'a> {
+    pub(super) schema: &'a mut NamespaceSchema,
+    /// Interned paths, shared among documents.
+    pub(super) paths: &'a mut RowSet<Arc<str>>,
+    pub(super) flat: &'a mut RawAttributes,
+    /// Whether values that the document replaces must be removed explicitly.
+    pub(super) is_patch: bool,
+}
+
+impl Flattener<'_> {
+    /// Adds a value. The limit on the length of names bounds the recursion.
+    pub(super) fn add(&mut self, name: Arc<str>, value: RawValue) -> Result<()> {
+        if let Some(list) = self.schema.nesting.source_list(&name) {
+            return match value {
+                RawValue::Null if !self.is_patch => Ok(()),
+                _ => Err(Error::invalid(format!(
+                    "attribute `{name}` is part of a list of objects: write `{list}` as a whole"
+                ))),
+            };
+        }
+        let container = self
+            .schema
+            .nesting
+            .get(&name)
+            .or_else(|| container_of(self.schema, &name, &value));
+        match (container, value) {
+            (None, value) => self.flat.push((name, value)),
+            (Some(_), RawValue::Null) => {
+                let removed = self.replaced_below(&name)?.into_iter().chain([name]);
+                self.flat.extend(removed.map(|name| (name, RawValue::Null)));
+            }
+            (Some(Container::Object), RawValue::Object(entries)) => {
+                for (key, value) in entries {
+                    self.declare(&name, Container::Object)?;
+                    let path = self.intern(&format!("{name}.{key}"))?;
+                    self.add(path, value)?;
+                }
+            }
+            (Some(Container::List), RawValue::Array(items))
+                if items.iter().all(|item| matches!(item, RawValue::Object(_))) =>
+            {
+                self.add_list(name, items)?;
+            }
+            (Some(container), other) => {
+                let expected = match container {
+                    Container::Object => "an object",
+                    Container::List => "a list of objects only",
+                };
+                return Err(Error::invalid(format!(
+                    "attribute `{name}`: expected {expected}, found {}",
+                    raw::show(&other)
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    fn add_list(&mut self, name: Arc<str>, items: Vec<RawValue>) -> Result<()> {
+        self.declare(&name, Container::List)?;
+        match self.schema.attributes.get_mut(&*name) {
+            Some(known) => (known.kind, known.filterable) = (JSON_LIST, false),
+            None => drop(self.schema.add(&name, JSON_LIST, false)?),
+        }
+        let mut leaves = self
+            .replaced_below(&name)?
+            .into_iter()
+            .map(|path| (path, Vec::new()))
+            .collect();
+        for item in &items {
+            self.collect(&name, item, &mut leaves)?;
+        }
+        let texts = items
+            .iter()
+            .map(|item| RawValue::String(item.to_string().into()));
+        self.flat.push((name, RawValue::Array(texts.collect())));
+        self.flat.extend(
+            leaves
+                .into_iter()
+                .map(|(path, values)| match values.is_empty() {
+                    true => (path, RawValue::Null),
+                    false => (path, RawValue::Array(values)),
+                }),
+        );
+        Ok(())
+    }
+
+    /// Collects the scalars inside a list element by path.
+    fn collect(
+        &mut self,
+        path: &Arc<str>,
+        value: &RawValue,
+        leaves: &mut BTreeMap<Arc<str>, Vec<RawValue>>,
+    ) -> Result<()> {
+        match value {
+            RawValue::Null => {}
+            RawValue::Object(entries) => {
+                for (key, value) in entries {
+                    let path = self.intern(&format!("{path}.{key}"))?;
+                    self.collect(&path, value, leaves)?;
+                }
+            }
+            RawValue::Array(items) => items
+                .iter()
+                .try_for_each(|item| self.collect(path, item, leaves))?,
+            RawValue::Numbers { values, integers } => {
+                let numbers = values.iter().map(|number| match integers {
+                    true => RawValue::Int(*number as i64),
+                    false => RawValue::Float(*number),
+                });
+                leaves.entry(Arc::clone(path)).or_default().extend(numbers);
+            }
+            scalar => leaves
+                .entry(Arc::clone(path))
+                .or_default()
+                .push(scalar.clone()),
+        }
+        Ok(())
+    }
+
+    /// The attributes that a patch of a whole container must reset.
+    fn replaced_below(&mut self, path: &str) -> Result<Vec<Arc<str>>> {
+        if !self.is_patch {
+            return Ok(Vec::new());
+        }
+        let below: Vec<String> = self
+            .schema
+            .attributes
+            .keys()
+            .filter(|name| is_below(name, path))
+            .cloned()
+            .collect();
+        below.iter().map(|name| self.intern(name)).collect()
+    }
+
+    fn declare(&mut self, path: &str, container: Container) -> Result<()> {
+        let containers = &mut self.schema.nesting.0;
+        if !containers.contains_key(path) {
+            if containers.len() >= limits::ATTRIBUTES_MAX {
+                return Err(too_many(path));
+            }
+            containers.insert(path.to_owned(), container);
+        }
+        Ok(())
+    }
+
+    fn intern(&mut self, path: &str) -> Result<Arc<str>> {
+        if let Some(known) = self.paths.get(path) {
+            return Ok(Arc::clone(known));
+        }
+        schema::validate_attribute_name(path)?;
+        // Room for all attributes and all containers. This also rejects an object that the parser truncated.
+        if self.paths.len() >= 2 * limits::ATTRIBUTES_MAX {
+            self.paths.clear();
+            return Err(too_many(path));
+        }
+        let path: Arc<str> = path.into();
+        self.paths.insert(Arc::clone(&path));
+        Ok(path)
+    }
+}
+
+fn too_many(path: &str) -> Error {
+    Error::invalid(format!(
+        "too many attributes at `{path}`: expected at most {}, and each key of an object is one; send objects with arbitrary \
+         keys as text, or declare them as sparse vectors",
+        limits::ATTRIBUTES_MAX
+    ))
+}

@@ -1,0 +1,223 @@
+//! Folds ordered operations into one write with the net change of each id. Pure.
+
+use std::collections::BTreeMap;
+
+use arrow_array::RecordBatch;
+
+use super::bind::Validator;
+use crate::error::{Error, Result};
+use crate::rows::{self, raw};
+use crate::types::document::{Document, RawAttributes, RawValue, WriteBatch, WriteOutcome};
+use crate::types::operation::{DocumentOperation, OperationFailure, OperationKind};
+use crate::types::system::{Cutoff, Cutoffs, DELETED_AT, EXPIRES_AT};
+use crate::types::{DocId, NamespaceSchema, Timestamp, limits};
+
+/// The combined effect of a write's operations.
+#[derive(Debug)]
+pub(crate) struct NetWrite {
+    /// The schema after the valid operations.
+    pub(super) schema: NamespaceSchema,
+    /// The changes, which bind to that schema.
+    pub(super) batch: WriteBatch,
+    /// The counts of successful operations, and the failures.
+    pub(crate) outcome: WriteOutcome,
+}
+
+impl NetWrite {
+    /// The schema to commit; `None` if no operation succeeded.
+    pub(crate) fn schema(&self) -> Option<&NamespaceSchema> {
+        let WriteOutcome {
+            rows_upserted,
+            rows_patched,
+            rows_deleted,
+            ..
+        } = self.outcome;
+        rows_upserted
+            .or(rows_patched)
+            .or(rows_deleted)
+            .map(|_| &self.schema)
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Presence {
+    /// Never written, deleted or expired.
+    Missing,
+    SoftDeleted,
+    Visible,
+}
+
+#[derive(Debug)]
+enum Change {
+    Upsert(RawAttributes),
+    Patch(RawAttributes),
+    Delete,
+}
+
+struct Folder<'a> {
+    validator: Validator<'a>,
+    changes: BTreeMap<DocId, (Presence, Change)>,
+    now: Timestamp,
+}
+
+/// Applies the operations of `write` in order. `stored` looks up a document as a one-row batch, hidden or not.
+///
+/// Errors: `InvalidRequest` for too many operations or an invalid declaration; those of `stored`.
+pub(crate) fn fold(
+    current: &NamespaceSchema,
+    write: &WriteBatch,
+    now: Timestamp,
+    stored: impl Fn(&DocId) -> Result<Option<RecordBatch>>,
+) -> Result<NetWrite> {
+    let operations = write.operations.as_deref().unwrap_or_default();
+    if operations.len() > limits::OPERATIONS_MAX {
+        let (most, found) = (limits::OPERATIONS_MAX, operations.len());
+        return Err(Error::invalid(format!(
+            "`operations`: expected at most {most}, found {found}: split the batch"
+        )));
+    }
+    let mut folder = Folder {
+        validator: Validator::new(current, write, now)?,
+        changes: BTreeMap::new(),
+        now,
+    };
+    let (cutoffs, mut outcome) = (Cutoffs::at(current, now), WriteOutcome::default());
+    for (index, operation) in operations.iter().enumerate() {
+        let is_upsert = operation.kind == OperationKind::Upsert;
+        let applied = match raw::lenient_id(folder.validator.schema.id_kind, &operation.document.id)
+        {
+            Ok(id) => {
+                let before = match folder.changes.get(&id) {
+                    Some((presence, _)) => *presence,
+                    None if is_upsert => Presence::Missing,
+                    None => stored(&id)?.map_or(Presence::Missing, |row| presence(&row, cutoffs)),
+                };
+                folder.apply(id, operation, before)
+            }
+            Err(error) if is_upsert => Err(invalid(error)),
+            Err(_) => Err(OperationFailure::NotFound),
+        };
+        let count = match operation.kind {
+            OperationKind::Upsert => &mut outcome.rows_upserted,
+            OperationKind::Delete => &mut outcome.rows_deleted,
+            _ => &mut outcome.rows_patched,
+        };
+        match applied {
+            Ok(()) => *count.get_or_insert(0) += 1,
+            Err(failure) => outcome.failures.push((index, failure)),
+        }
+    }
+    Ok(folder.finish(outcome))
+}
+
+impl Folder<'_> {
+    fn apply(
+        &mut self,
+        id: DocId,
+        operation: &DocumentOperation,
+        before: Presence,
+    ) -> Result<(), OperationFailure> {
+        let (after, change) = match (operation.kind, before) {
+            (OperationKind::Upsert, _) | (OperationKind::Patch, Presence::Visible) => {
+                let is_patch = operation.kind == OperationKind::Patch;
+                let attributes = operation.document.attributes.clone();
+                let attributes = self
+                    .validator
+                    .validate(&id, attributes, is_patch)
+                    .map_err(invalid)?;
+                let after = if has_expired(&attributes, self.now) {
+                    Presence::Missing
+                } else {
+                    Presence::Visible
+                };
+                (
+                    after,
+                    if is_patch {
+                        Change::Patch(attributes)
+                    } else {
+                        Change::Upsert(attributes)
+                    },
+                )
+            }
+            (_, Presence::Missing) => return Err(OperationFailure::NotFound),
+            (OperationKind::Patch, Presence::SoftDeleted) => {
+                return Err(OperationFailure::SoftDeleted);
+            }
+            (OperationKind::Delete, _) => (Presence::Missing, Change::Delete),
+            // Repeating these is harmless, so that a client can retry.
+            (OperationKind::SoftDelete, Presence::SoftDeleted)
+            | (OperationKind::Restore, Presence::Visible) => return Ok(()),
+            (OperationKind::SoftDelete, Presence::Visible) => {
+                self.validator.schema.ensure_system_attribute(DELETED_AT);
+                let now = RawValue::String(self.now.to_rfc3339().into());
+                (
+                    Presence::SoftDeleted,
+                    Change::Patch(vec![(DELETED_AT.into(), now)]),
+                )
+            }
+            (OperationKind::Restore, Presence::SoftDeleted) => (
+                Presence::Visible,
+                Change::Patch(vec![(DELETED_AT.into(), RawValue::Null)]),
+            ),
+        };
+        match (self.changes.get_mut(&id), change) {
+            (
+                Some((presence, Change::Upsert(earlier) | Change::Patch(earlier))),
+                Change::Patch(later),
+            ) => {
+                earlier.retain(|(name, _)| later.iter().all(|(other, _)| other != name));
+                earlier.extend(later);
+                *presence = after;
+            }
+            (_, change) => drop(self.changes.insert(id, (after, change))),
+        }
+        Ok(())
+    }
+
+    fn finish(self, outcome: WriteOutcome) -> NetWrite {
+        let mut batch = WriteBatch {
+            has_upserts: true,
+            is_derived: true,
+            ..WriteBatch::default()
+        };
+        for (id, (_, change)) in self.changes {
+            let id = raw::of_id(&id);
+            match change {
+                Change::Upsert(attributes) => batch.upserts.push(Document { id, attributes }),
+                Change::Patch(attributes) => batch.patches.push(Document { id, attributes }),
+                Change::Delete => batch.deletes.push(id),
+            }
+        }
+        NetWrite {
+            schema: self.validator.schema,
+            batch,
+            outcome,
+        }
+    }
+}
+
+fn presence(row: &RecordBatch, cutoffs: Cutoffs) -> Presence {
+    let matches = |cutoff: Option<Cutoff>| {
+        cutoff.is_some_and(|cutoff| rows::due(row, cutoff).next().is_some())
+    };
+    match (matches(cutoffs.expired), matches(cutoffs.soft_deleted)) {
+        (true, _) => Presence::Missing,
+        (false, true) => Presence::SoftDeleted,
+        (false, false) => Presence::Visible,
+    }
+}
+
+fn has_expired(attributes: &RawAttributes, now: Timestamp) -> bool {
+    attributes
+        .iter()
+        .any(|(name, value)| match (&**name, value) {
+            (EXPIRES_AT, RawValue::String(time)) => {
+                raw::datetime(time).is_some_and(|time| time <= now)
+            }
+            _ => false,
+        })
+}
+
+fn invalid(error: Error) -> OperationFailure {
+    OperationFailure::Invalid(error.message().to_owned())
+}

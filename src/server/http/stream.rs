@@ -1,0 +1,247 @@
+//! Streamed queries: server-sent events, and WebSockets that answer one query after another.
+
+use std::sync::Arc;
+
+use axum::extract::ws::rejection::WebSocketUpgradeRejection;
+use axum::extract::ws::{CloseFrame, Message, Utf8Bytes, WebSocket, WebSocketUpgrade, close_code};
+use axum::extract::{FromRequestParts, State};
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use futures::SinkExt;
+
+use super::AppState;
+use super::body::{IDLE_MS, Payload, charge_response};
+use super::dto::query::{QueryBody, parse_query};
+use super::dto::status::ErrorReply;
+use super::dto::stream::{Delimiters, Messages, encode_stream};
+use super::error::Problem;
+use super::extract::{Namespace, StartTime};
+use crate::error::{Code, Error, ErrorKind, Result};
+use crate::query::reply::QueryResponse;
+use crate::runtime::clock::within_ms;
+use crate::types::NamespaceName;
+
+const EVENT_STREAM: &str = "text/event-stream";
+/// Largest query on a WebSocket, bytes. Each connection may buffer as much outside the memory budget.
+const MESSAGE_BYTES_MAX: usize = 1 << 20;
+/// Time without a message or ping after which a WebSocket is closed.
+const SOCKET_IDLE_MS: u64 = 5 * 60 * 1_000;
+
+/// Whether a request prefers server-sent events: it lists them first, or does not list JSON.
+pub(super) struct WantsEvents(pub(super) bool);
+
+impl FromRequestParts<AppState> for WantsEvents {
+    type Rejection = std::convert::Infallible;
+
+    async fn from_request_parts(parts: &mut Parts, _: &AppState) -> Result<Self, Self::Rejection> {
+        Ok(Self(wants_events(&parts.headers)))
+    }
+}
+
+fn wants_events(headers: &HeaderMap) -> bool {
+    let values = headers
+        .get_all(header::ACCEPT)
+        .iter()
+        .filter_map(|value| value.to_str().ok());
+    let types = values
+        .flat_map(|value| value.split(','))
+        .map(|range| range.split(';').next().unwrap_or_default().trim());
+    let mut known = types.filter(|name| {
+        [EVENT_STREAM, "application/json"]
+            .iter()
+            .any(|known| name.eq_ignore_ascii_case(known))
+    });
+    known
+        .next()
+        .is_some_and(|first| first.eq_ignore_ascii_case(EVENT_STREAM))
+}
+
+/// Runs a parsed query. Errors and cancel safety: as `Engine::query`.
+pub(super) async fn run_query(
+    state: &AppState,
+    name: &NamespaceName,
+    body: &QueryBody,
+) -> Result<QueryResponse> {
+    if body.disable_cache {
+        Box::pin(state.engine.evict(name)).await?;
+    }
+    state.engine.query(name, &body.asked).await
+}
+
+/// Builds the response for messages framed as events.
+pub(super) fn events(state: &AppState, messages: Messages) -> Result<Response> {
+    let headers = [
+        (header::CONTENT_TYPE, EVENT_STREAM),
+        (header::CACHE_CONTROL, "no-cache"),
+    ];
+    Ok((headers, charge_response(state, messages.bytes)?).into_response())
+}
+
+/// `GET /v1/namespaces/{ns}/query/stream`.
+pub(super) async fn socket(
+    State(state): State<AppState>,
+    Namespace(name): Namespace,
+    upgrade: Upgrade,
+) -> Response {
+    upgrade.serve(state, move |state, started, sent| {
+        let name = name.clone();
+        async move {
+            let (body, _reservation) = sent.parse(&state, parse_query).await?;
+            let answers = run_query(&state, &name, &body).await?;
+            encode_stream(
+                &answers,
+                body.form,
+                started.elapsed_ms(&state),
+                Delimiters::NONE,
+            )
+        }
+    })
+}
+
+/// A request to open a WebSocket.
+pub(super) struct Upgrade(WebSocketUpgrade);
+
+impl FromRequestParts<AppState> for Upgrade {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, state: &AppState) -> Result<Self, Problem> {
+        // Browsers let any page read from a WebSocket, unlike from other responses. A key is proof enough, as none adds one.
+        if state.keyring.is_open() && is_cross_origin(&parts.headers) {
+            let message = "a server without API keys accepts WebSockets only from its own pages: `Origin` differs from `Host`";
+            return Err(Error::new(ErrorKind::PermissionDenied, Code::CrossOrigin, message).into());
+        }
+        let not_a_socket = |rejection: WebSocketUpgradeRejection| {
+            let message = format!(
+                "expected a WebSocket handshake ({rejection}); over plain HTTP, query with `Accept: {EVENT_STREAM}`"
+            );
+            Problem::new(StatusCode::BAD_REQUEST, Error::invalid(message))
+        };
+        let upgrade = WebSocketUpgrade::from_request_parts(parts, state)
+            .await
+            .map_err(not_a_socket)?;
+        Ok(Self(
+            upgrade
+                .max_message_size(MESSAGE_BYTES_MAX)
+                .max_frame_size(MESSAGE_BYTES_MAX)
+                .read_buffer_size(8 << 10),
+        ))
+    }
+}
+
+fn is_cross_origin(headers: &HeaderMap) -> bool {
+    let text = |name| {
+        headers
+            .get(name)
+            .map(|value| value.to_str().unwrap_or_default())
+    };
+    let is_host = |origin: &str| {
+        origin
+            .split_once("://")
+            .zip(text(header::HOST))
+            .is_some_and(|((_, own), host)| own.eq_ignore_ascii_case(host))
+    };
+    text(header::ORIGIN).is_some_and(|origin| !is_host(origin))
+}
+
+impl Upgrade {
+    /// Accepts the WebSocket, and replies to each message with those of `answer`, or with an error.
+    pub(super) fn serve<A, F>(self, state: AppState, answer: A) -> Response
+    where
+        A: Fn(AppState, StartTime, Payload) -> F + Send + Sync + 'static,
+        F: Future<Output = Result<Messages>> + Send,
+    {
+        self.0.on_upgrade(move |mut socket| async move {
+            let (code, reason) = converse(&mut socket, &state, &answer).await;
+            let close = Message::Close(Some(CloseFrame {
+                code,
+                reason: reason.into(),
+            }));
+            // The peer may be gone. Closing the sink also answers a close of its own.
+            let _ = within_ms(IDLE_MS, async {
+                (socket.send(close).await, socket.close().await)
+            })
+            .await;
+        })
+    }
+}
+
+/// Answers messages until the connection is to be closed; returns the code and reason.
+async fn converse<F>(
+    socket: &mut WebSocket,
+    state: &AppState,
+    answer: &(impl Fn(AppState, StartTime, Payload) -> F + Sync),
+) -> (u16, &'static str)
+where
+    F: Future<Output = Result<Messages>> + Send,
+{
+    loop {
+        let received = tokio::select! {
+            biased;
+            () = state.engine.draining() => return (close_code::AWAY, "the server is shutting down"),
+            received = within_ms(SOCKET_IDLE_MS, socket.recv()) => received,
+        };
+        let bytes = match received {
+            None => return (close_code::NORMAL, "idle for five minutes"),
+            Some(None | Some(Ok(Message::Close(_)))) => return (close_code::NORMAL, ""),
+            Some(Some(Err(_))) => {
+                return (
+                    close_code::POLICY,
+                    "expected valid messages of at most 1 MiB",
+                );
+            }
+            Some(Some(Ok(Message::Ping(_) | Message::Pong(_)))) => continue,
+            Some(Some(Ok(message))) => message.into_data(),
+        };
+        let (started, limit_ms) = (
+            StartTime(state.clock.monotonic_ms()),
+            state.settings.request_timeout_ms,
+        );
+        let reply = async {
+            let messages =
+                answer(Arc::clone(state), started, Payload::of(state, bytes).await?).await?;
+            Ok((charge_response(state, messages.bytes)?, messages.ranges))
+        };
+        let timed_out = || {
+            Err(
+                Error::unavailable(format!("the query timed out after {limit_ms} ms"))
+                    .with_retry_after_ms(1_000),
+            )
+        };
+        let texts: Vec<Utf8Bytes> = match within_ms(limit_ms, reply).await.unwrap_or_else(timed_out)
+        {
+            Ok((bytes, ranges)) => ranges
+                .into_iter()
+                .filter_map(|range| bytes.slice(range).try_into().ok())
+                .collect(),
+            Err(error) => vec![error_message(state, &error)],
+        };
+        let send = async {
+            for text in texts {
+                socket.feed(Message::Text(text)).await?;
+            }
+            socket.flush().await
+        };
+        if !matches!(within_ms(limit_ms.max(IDLE_MS), send).await, Some(Ok(()))) {
+            return (close_code::POLICY, "the response was not read");
+        }
+    }
+}
+
+fn error_message(state: &AppState, error: &Error) -> Utf8Bytes {
+    let request_id = format!("{:032x}", state.entropy.next_u128());
+    state
+        .metrics
+        .http
+        .count_error("websocket", error.code().name());
+    if super::error::status(error.kind()).is_server_error() {
+        tracing::warn!(
+            request_id,
+            error = error.chain(),
+            "query on a WebSocket failed"
+        );
+    }
+    serde_json::to_string(&ErrorReply::new(error, &request_id))
+        .unwrap_or_default()
+        .into()
+}

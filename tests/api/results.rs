@@ -1,0 +1,97 @@
+//! The result cache: repeated queries are answered from memory, and nothing else changes.
+
+use serde_json::{Value, json};
+
+use super::rig::{Rig, ids};
+
+async fn filled(bytes: u64) -> Rig {
+    let rig = Rig::with(|options| options.result_cache_bytes = bytes);
+    let rows: Vec<Value> = (1..=200)
+        .map(|id| json!({"id": id, "n": id % 5, "text": "x".repeat(500)}))
+        .collect();
+    rig.write(json!({"upsert_rows": rows})).await;
+    rig
+}
+
+async fn ask(rig: &Rig, query: Value) -> (Vec<u64>, bool) {
+    let answer = rig.query(query).await;
+    (ids(&answer), answer["performance"]["result_cached"] == true)
+}
+
+#[tokio::test]
+async fn repeated_query_is_cached_however_it_is_spelled() {
+    let rig = filled(1 << 20).await;
+    assert_eq!(
+        ask(&rig, json!({"filters": ["n", "Eq", 1], "limit": 2})).await,
+        (vec![1, 6], false)
+    );
+    let respelled =
+        json!({"top_k": 2, "offset": 0, "filters": "n = 1", "consistency": {"level": "eventual"}});
+    assert_eq!(ask(&rig, respelled).await, (vec![1, 6], true));
+    assert_eq!(
+        ask(
+            &rig,
+            json!({"filters": ["n", "Eq", 1], "limit": 2, "disable_cache": true})
+        )
+        .await,
+        (vec![1, 6], false)
+    );
+    assert_eq!(
+        rig.metric("elacsym_cache_results_total{outcome=\"hit\"}"),
+        1.0
+    );
+}
+
+#[tokio::test]
+async fn queries_that_share_a_fingerprint_do_not_share_a_result() {
+    let rig = filled(1 << 20).await;
+    for (function, expected) in [("Sum", 400), ("Sum", 400), ("Max", 4)] {
+        assert_eq!(
+            rig.query(json!({"aggregate_by": {"x": [function, "n"]}}))
+                .await["aggregations"]["x"],
+            expected
+        );
+    }
+    for (share, expected) in [(0.1, 0.0), (0.9, 4.0)] {
+        let found = rig
+            .query(json!({"aggregate_by": {"x": ["ApproxPercentile", "n", share]}}))
+            .await;
+        assert_eq!(found["aggregations"]["x"].as_f64(), Some(expected));
+    }
+}
+
+#[tokio::test]
+async fn cached_result_ends_with_a_write_on_any_server_an_expiry_or_the_namespace() {
+    let mut rig = filled(1 << 20).await;
+    let (other, query) = (rig.another(), json!({"rank_by": ["id", "asc"], "limit": 1}));
+    let expect = async |first: u64| {
+        assert_eq!(ask(&rig, query.clone()).await, (vec![first], false));
+        assert_eq!(ask(&rig, query.clone()).await, (vec![first], true));
+    };
+    expect(1).await;
+    other
+        .write(json!({"upsert_rows": [{"id": 0, "$ttl_seconds": 1}]}))
+        .await;
+    expect(0).await;
+    rig.clock.advance_ms(1_000);
+    expect(1).await;
+    other.ok("DELETE", "/v2/namespaces/t", Value::Null).await;
+    other.write(json!({"upsert_rows": [{"id": 9}]})).await;
+    expect(9).await;
+}
+
+#[tokio::test]
+async fn result_cache_stays_within_its_memory_and_can_be_turned_off() {
+    for bytes in [0, 256 << 10] {
+        let rig = filled(bytes).await;
+        let query = |from: u64, limit: u64| json!({"filters": ["id", "Gt", from], "limit": limit, "include_attributes": true});
+        for from in 0..200 {
+            rig.query(query(from, 5)).await;
+        }
+        assert!(rig.metric("elacsym_cache_result_bytes") <= bytes as f64);
+        assert_eq!(ask(&rig, query(199, 5)).await.1, bytes > 0);
+        for evicted_or_too_large in [query(0, 5), query(0, 200), query(0, 200)] {
+            assert!(!ask(&rig, evicted_or_too_large).await.1);
+        }
+    }
+}
