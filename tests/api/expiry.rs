@@ -152,7 +152,7 @@ async fn expire_deletes_exactly_the_expired_documents_for_good_and_counts_them()
     assert_eq!(rig.post("expire").await["expired_count"], 0);
     rig.clock.advance_ms(1_990_000);
     assert_eq!(rig.post("expire").await["expired_count"], 1_990);
-    assert_eq!(rig.metric("elacsym_expired_rows_total"), 1_999.0);
+    assert_eq!(rig.metric("elacsym_ttl_expired_total"), 1_999.0);
     rig.clock.set_now(Timestamp(START as i64 * 1_000));
     rig.in_every_place(async |rig| {
         assert_eq!(

@@ -37,7 +37,7 @@ impl WriteMetrics {
             deletes: registrar
                 .counter("elacsym_deletes_total", "Acknowledged writes with deletes.")?,
             expired: registrar.counter(
-                "elacsym_expired_rows_total",
+                "elacsym_ttl_expired_total",
                 "Expired documents deleted permanently.",
             )?,
             purged: registrar.counter(
