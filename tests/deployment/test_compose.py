@@ -117,8 +117,9 @@ def load(server, stop):
         server.post("/v2/namespaces/books", {"deletes": [n - 1]})
         server.operate("compact")
         server.query(["vector", "ANN", [1]], status=400)
-        for _ in range(100):
-            server.nearest()
+        # Recall is sampled from searches that run, so these differ; the last two meet the result cache.
+        for at in [*range(100), 0, 0]:
+            server.query(["vector", "ANN", [50 + at / 100] * 64], 5)
         if stop.is_set():
             return
 
