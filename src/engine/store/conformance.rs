@@ -208,6 +208,21 @@ impl Scratch<'_> {
         self.expect_outcome(created, "a create of a new key to be Created", &outcome)
     }
 
+    /// Checks that a create of an existing key is rejected. MinIO closes the connection after a rejection, which can lose the next
+    /// response. A restart would repeat that sequence, so only the create is repeated.
+    async fn must_reject(
+        &self,
+        name: &str,
+        bytes: &Bytes,
+        expected: &str,
+    ) -> Result<(), Violation> {
+        let (mut outcome, _) = self.create(name, bytes).await?;
+        if matches!(outcome, CreateOutcome::Unknown(_)) {
+            (outcome, _) = self.create(name, bytes).await?;
+        }
+        self.expect_outcome(matches!(outcome, CreateOutcome::Exists), expected, &outcome)
+    }
+
     async fn must_hold(&self, name: &str, bytes: &Bytes, expected: &str) -> Result<(), Violation> {
         let found = self.answered(self.bucket.get(&self.key(name)).await)?;
         let found = found.into_bytes();
@@ -239,9 +254,9 @@ async fn create_twice(scratch: Scratch<'_>) -> Result<(), Violation> {
     let (first, second) = (Bytes::from_static(b"first"), Bytes::from_static(b"second"));
     scratch.must_create("once", &first).await?;
     for bytes in [&second, &first] {
-        let (outcome, _) = scratch.create("once", bytes).await?;
-        let exists = matches!(outcome, CreateOutcome::Exists);
-        scratch.expect_outcome(exists, "a second create to be Exists", &outcome)?;
+        scratch
+            .must_reject("once", bytes, "a second create to be Exists")
+            .await?;
     }
     let kept = "the bytes of the first create";
     scratch.must_hold("once", &first, kept).await
@@ -449,13 +464,13 @@ async fn put_overwrites(scratch: Scratch<'_>) -> Result<(), Violation> {
         let expected = "the bytes of the last put";
         scratch.must_hold("hint", &bytes, expected).await?;
     }
-    let (outcome, _) = scratch.create("hint", &Bytes::new()).await?;
-    let exists = matches!(outcome, CreateOutcome::Exists);
-    scratch.expect_outcome(
-        exists,
-        "a create of a key that was put to be Exists",
-        &outcome,
-    )
+    scratch
+        .must_reject(
+            "hint",
+            &Bytes::new(),
+            "a create of a key that was put to be Exists",
+        )
+        .await
 }
 
 async fn case_sensitive(scratch: Scratch<'_>) -> Result<(), Violation> {

@@ -184,6 +184,17 @@ async fn laws_are_checked_again_where_an_answer_was_lost() {
 }
 
 #[tokio::test]
+async fn laws_hold_where_every_restart_would_lose_the_same_create() {
+    // The first check makes three creates, of which the store rejects the last two.
+    for nth in [1, 2] {
+        for fault in [CreateFault::Lose, CreateFault::LoseAnswer] {
+            let faults = (1..=4).map(|run| (run * (nth + 1) - 1, fault));
+            assert_conforms(&FaultLayer::scripted(memory(), faults)).await;
+        }
+    }
+}
+
+#[tokio::test]
 async fn laws_under_network_faults_never_see_two_winners() {
     for seed in 0..20 {
         let bucket = FaultLayer::new(memory(), FaultRates::network(), seed);
