@@ -63,7 +63,9 @@ test("quantiles are interpolated, and counters survive a restart", async (t) => 
 });
 
 test("the reference finds operations by their fields, and its examples are accepted", async (t) => {
-  const page = await visit(t, await serve(t), "/docs");
+  const server = await serve(t);
+  const page = await visit(t, server, "/docs");
+  await call(server, "POST", "/v2/namespaces/scratch", { upsert_rows: [{ id: 1, title: "Moby-Dick" }] });
   await type(page, "Search operations and fields", "UPSERT_ROWS");
   assert.deepEqual(await texts(page, ".operation:visible > summary > code"), ["/v2/namespaces/{ns}"]);
   await type(page, "Search operations and fields", "");
@@ -78,7 +80,11 @@ test("the reference finds operations by their fields, and its examples are accep
   for (const operation of operations) {
     await operation.locator("summary").first().click();
     await settled(page);
-    for (const input of await operation.getByLabel("id", { exact: true }).all()) await input.fill("1");
+    for (const input of await operation.getByLabel("id", { exact: true }).all()) {
+      await input.fill("1");
+      // Reads suggest the demo's namespace, which has no such document.
+      for (const ns of await operation.getByLabel("ns", { exact: true }).all()) await ns.fill("scratch");
+    }
     for (const input of await operation.locator("input:invalid").all()) await input.fill("scratch");
     await click(operation, "Send");
     assert.match(await operation.locator(".notice").textContent(), /^Response 20[02]/, await operation.innerText());
