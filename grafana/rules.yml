@@ -67,6 +67,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} keeps failing to flush"
           runbook: docs/alerts.md#elacsymflushfailures
+      - alert: ElacsymBackupFailed
+        expr: sum by (job, instance) (increase(elacsym_backups_total{operation=~"create|verify",result="failed"}[1h])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} failed to create or verify a backup"
+          runbook: docs/alerts.md#elacsymbackupfailed
       - alert: ElacsymCompactionBacklog
         expr: elacsym_compaction_debt_bytes > 4e9
         for: 45m

@@ -137,3 +137,15 @@ tests:
             exp_annotations:
               summary: bad has found two different states at one log position
               runbook: docs/alerts.md#elacsymdivergence
+  - interval: 1m
+    input_series:
+      - {series: 'elacsym_backups_total{job="elacsym",instance="good",operation="create",result="refused"}', values: "0x30 1x30"}
+      - {series: 'elacsym_backups_total{job="elacsym",instance="bad",operation="create",result="failed"}', values: "0x30 1x30"}
+    alert_rule_test:
+      - alertname: ElacsymBackupFailed
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {job: elacsym, instance: bad, severity: warning}
+            exp_annotations:
+              summary: bad failed to create or verify a backup
+              runbook: docs/alerts.md#elacsymbackupfailed

@@ -7,6 +7,7 @@ mod catalog;
 pub mod config;
 pub mod db;
 pub mod engine;
+mod history;
 mod maintain;
 pub mod manifest;
 mod namespace;

@@ -1,4 +1,4 @@
-//! `elacsym import`, `export`, `query` and `ns` on a private bucket: data round-trips in every format.
+//! `elacsym import`, `export`, `query`, `ns`, `snapshot`, `backup` and `restore` on a private bucket.
 
 use std::path::Path;
 use std::process::{Command, Output};
@@ -7,7 +7,8 @@ use serde_json::{Value, json};
 
 fn run(dir: &Path, arguments: &[&str]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_elacsym"));
-    let (first, rest) = arguments.split_at(if arguments[0] == "ns" { 2 } else { 1 });
+    let (first, rest) =
+        arguments.split_at(1 + usize::from(["ns", "backup", "snapshot"].contains(&arguments[0])));
     let store = dir.join("store");
     command
         .args(first)
@@ -132,4 +133,44 @@ fn files_folders_and_patterns_are_imported_and_wrong_ones_named() {
             "{arguments:?}: {told}"
         );
     }
+}
+
+#[test]
+fn backup_survives_a_wiped_bucket_and_restores_overwrite_only_on_request() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let dir = dir.path();
+    std::fs::write(dir.join("books.csv"), "id,title\n1,Moby-Dick\n2,Emma\n").expect("written");
+    done(dir, &["import", "--namespace", "books", "books.csv"]);
+    let books = done(dir, &["query", "books"]);
+    done(dir, &["backup", "create", "books", "--to", "vault"]);
+    std::fs::remove_dir_all(dir.join("store")).expect("wiped");
+    assert_eq!(
+        done(dir, &["backup", "list", "books", "--from", "vault"])
+            .lines()
+            .count(),
+        1
+    );
+    done(dir, &["backup", "verify", "books", "--from", "vault"]);
+    done(dir, &["restore", "books", "--from", "vault"]);
+    done(dir, &["snapshot", "create", "books", "monday"]);
+    for restore in [
+        &["restore", "books", "--from", "vault"][..],
+        &["snapshot", "restore", "books", "monday"],
+    ] {
+        let refused = run(dir, restore);
+        assert!(
+            refused.status.code() == Some(2)
+                && String::from_utf8_lossy(&refused.stderr).contains("--overwrite"),
+            "{refused:?}"
+        );
+        done(dir, &[restore, &["--overwrite"]].concat());
+    }
+    done(dir, &["ns", "branch", "books", "draft"]);
+    assert_eq!(
+        [
+            done(dir, &["query", "books"]),
+            done(dir, &["query", "draft"])
+        ],
+        [books.clone(), books]
+    );
 }

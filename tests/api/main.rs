@@ -17,7 +17,10 @@ use http_body_util::BodyExt;
 use serde_json::{Value, json};
 use tower::ServiceExt;
 
+mod backups;
+mod branches;
 mod bulk;
+mod changes;
 mod cold;
 mod commands;
 mod console;
@@ -33,6 +36,7 @@ mod lifecycle;
 mod logs;
 mod manual;
 mod memory;
+mod merges;
 mod nested;
 mod openapi;
 mod places;
@@ -44,10 +48,12 @@ mod rig;
 mod search;
 #[path = "../../benches/support/slow.rs"]
 mod slow;
+mod snapshots;
 #[path = "../s3/store.rs"]
 mod store;
 mod streams;
 mod text;
+mod undo;
 mod vecstore;
 mod words;
 

@@ -8,7 +8,17 @@ use tower::ServiceExt;
 use super::request;
 use super::rig::{Rig, includes};
 
-const PAGES: [&str; 5] = ["documents", "search", "estimates", "streams", "vecstore"];
+const PAGES: [&str; 9] = [
+    "documents",
+    "search",
+    "estimates",
+    "streams",
+    "vecstore",
+    "branches",
+    "snapshots",
+    "backups",
+    "history",
+];
 
 /// Splits shell text into words; the examples use only single quotes, comments and line continuations.
 fn words(script: &str) -> Vec<String> {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use axum::Router;
+use elacsym::engine::fsck::{self, Finding};
 use elacsym::engine::{Engine, EngineOptions, World};
 use elacsym::runtime::{ComputePool, ManualClock, SeededEntropy};
 use elacsym::store::Bucket;
@@ -159,6 +160,69 @@ impl Rig {
             .await
     }
 
+    /// All documents of a namespace.
+    pub(super) async fn documents(&self, name: &str) -> Value {
+        let all = json!({"rank_by": ["id", "asc"], "limit": 10_000, "include_attributes": true});
+        self.ok("POST", &format!("/v2/namespaces/{name}/query"), all)
+            .await["rows"]
+            .take()
+    }
+
+    pub(super) async fn write_to(&self, name: &str, body: Value) -> Value {
+        self.ok("POST", &format!("/v2/namespaces/{name}"), body)
+            .await
+    }
+
+    /// The keys of the store that contain `part`.
+    pub(super) async fn keys(&self, part: &str) -> Vec<String> {
+        let listed = self.store.list("", None, None).await.expect("a listing");
+        listed
+            .into_iter()
+            .map(|object| object.key)
+            .filter(|key| key.contains(part))
+            .collect()
+    }
+
+    /// Collects all garbage, as `elacsym gc` does, often enough for a chain of branches. Then requires a clean `fsck`.
+    pub(super) async fn collect(&mut self) {
+        for _ in 0..5 {
+            self.engine.reap(false).await.expect("reaps");
+            for name in self
+                .engine
+                .list("", None, 1_000)
+                .await
+                .expect("names")
+                .names
+            {
+                self.engine.collect(&name, false).await.expect("collects");
+            }
+        }
+        self.restart().await;
+        assert_eq!(self.findings().await, Vec::<String>::new());
+    }
+
+    /// The faults and orphans that `fsck` finds.
+    pub(super) async fn findings(&self) -> Vec<String> {
+        let mut found = Vec::new();
+        let mut tell = |finding: &Finding| {
+            // The rig starts its engine without the check that creates `STORE`.
+            let is_expected = match finding {
+                Finding::Missing { object, .. } => object == "STORE",
+                other => matches!(other, Finding::Skipped { .. }),
+            };
+            found.extend((!is_expected).then(|| format!("{finding:?}")))
+        };
+        let checked = fsck::check(
+            Arc::clone(&self.store) as _,
+            Arc::clone(&self.clock) as _,
+            Arc::new(SeededEntropy::new(1)),
+            None,
+            &mut tell,
+        );
+        checked.await.expect("the store answers");
+        found
+    }
+
     /// Runs `check` with the rows in the tail, in a replayed log, in a segment and after a merge, which purges soft deletes.
     pub(super) async fn in_every_place(&mut self, check: impl AsyncFn(&Self)) {
         check(self).await;
@@ -179,6 +243,16 @@ impl Rig {
             .find_map(|line| line.strip_prefix(series)?.strip_prefix(' '));
         value.expect(series).parse().expect("a number")
     }
+}
+
+/// Keeps no history, in small log blocks, and merges and collects only on request.
+pub(super) fn forgetful(options: &mut EngineOptions) {
+    (
+        options.history_ms,
+        options.keep_blocks,
+        options.rotation.slots_max,
+    ) = (0, 0, 4);
+    (options.gc.enabled, options.compaction.enabled) = (false, false);
 }
 
 pub(super) const WRITE: &str = "/v2/namespaces/t";

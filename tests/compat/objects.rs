@@ -7,7 +7,9 @@ use std::path::{Path, PathBuf};
 pub(crate) type Objects = BTreeMap<String, Vec<u8>>;
 
 /// The kinds of objects, by a part of their keys.
-pub(crate) const KINDS: [(&str, &str); 9] = [
+pub(crate) const KINDS: [(&str, &str); 11] = [
+    ("backups/", "backup"),
+    ("/pins/", "pin"),
     ("/wal/", "slot"),
     ("/manifest/", "manifest"),
     (".parquet", "parquet"),

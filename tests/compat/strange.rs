@@ -181,7 +181,7 @@ fn strange_flag_is_an_unknown_format() {
 #[test]
 fn strange_entry_kind_is_an_unknown_format() {
     for golden in GOLDENS.iter().filter(|golden| golden.is_slot()) {
-        for kind in [0_u16, 16, 19, 255, u16::MAX] {
+        for kind in [0_u16, 16, 22, 255, u16::MAX] {
             let mut bytes = golden.read();
             bytes[SLOT_KIND_AT..SLOT_KIND_AT + 2].copy_from_slice(&kind.to_le_bytes());
             reseal(&mut bytes, golden.header_bytes);

@@ -205,6 +205,9 @@ pub(crate) fn state() -> State {
         keyed: VecDeque::from([(WalSeq(2), keyed())]),
         restored: None,
         slot_hash: None,
+        parent: None,
+        reset_at: None,
+        snapshots: Default::default(),
     }
 }
 

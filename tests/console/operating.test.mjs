@@ -66,6 +66,8 @@ test("the reference finds operations by their fields, and its examples are accep
   const server = await serve(t);
   const page = await visit(t, server, "/docs");
   await call(server, "POST", "/v2/namespaces/scratch", { upsert_rows: [{ id: 1, title: "Moby-Dick" }] });
+  await call(server, "POST", "/v2/namespaces/draft", { branch_from_namespace: "scratch" });
+  for (const kind of ["snapshots", "backups"]) await call(server, "POST", `/v1/namespaces/scratch/${kind}`, { name: "scratch" });
   await type(page, "Search operations and fields", "UPSERT_ROWS");
   assert.deepEqual(await texts(page, ".operation:visible > summary > code"), ["/v2/namespaces/{ns}"]);
   await type(page, "Search operations and fields", "");
@@ -80,9 +82,9 @@ test("the reference finds operations by their fields, and its examples are accep
   for (const operation of operations) {
     await operation.locator("summary").first().click();
     await settled(page);
-    for (const input of await operation.getByLabel("id", { exact: true }).all()) {
-      await input.fill("1");
-      // Reads suggest the demo's namespace, which has no such document.
+    for (const input of await operation.getByLabel(/^(id|name)$/).all()) {
+      await input.fill((await operation.getByLabel("id", { exact: true }).count()) ? "1" : "scratch");
+      // Reads suggest the demo's namespace, which has no such document or backup.
       for (const ns of await operation.getByLabel("ns", { exact: true }).all()) await ns.fill("scratch");
     }
     for (const input of await operation.locator("input:invalid").all()) await input.fill("scratch");

@@ -3,14 +3,16 @@
 //!
 //! Every scenario must be safe as it is, and every mutation must be caught. `ELACSYM_TEST_MODEL=full` explores
 //! up to five million states of each scenario; otherwise a smaller slice. Read `world.rs` first, then
-//! `node.rs`, `system.rs` (with a file for each phase of an operation) and `scenario.rs`. `garbage/` and `names/` are
-//! configurations of their own.
+//! `node.rs`, `system.rs` (with a file for each phase of an operation) and `scenario.rs`. `garbage/`, `names/`, `branches.rs` and
+//! `backups.rs` are configurations of their own.
 
 // The bounds come from the environment, and the table shows how long each exploration took.
 #![allow(clippy::disallowed_methods)]
 #![allow(missing_docs, unreachable_pub)]
 
 mod append;
+mod backups;
+mod branches;
 mod catch_up;
 mod end;
 mod flush;

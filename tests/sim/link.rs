@@ -223,6 +223,19 @@ impl Link {
     async fn write(&self, key: &str, write: Write) -> Result<WriteReceipt, StoreError> {
         self.pass().await;
         let name = write.name();
+        let sprung = self
+            .world
+            .trap
+            .lock()
+            .take_if(|trap| trap.springs(&self.label, name, key));
+        if let Some(trap) = sprung {
+            self.world
+                .note(format_args!("{} dies at {name} {key}", self.label));
+            self.gate.kill();
+            if !trap.is_sent {
+                self.gate.pass().await;
+            }
+        }
         let creates = matches!(write, Write::Create(_));
         let (fate, before_ms, after_ms) = self.world.choose(|random| {
             let fate = self.draw_fate(true, creates, random);

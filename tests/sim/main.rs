@@ -3,12 +3,13 @@
 //!
 //! The same seed gives the same trace. `ELACSYM_TEST_SEEDS=5000` runs more seeds, `ELACSYM_TEST_SEEDS=5000..10000` a slice,
 //! `ELACSYM_TEST_SEED=123` one, with its trace. Read `run.rs` first; `client.rs` has the workload, `link.rs` the faults,
-//! `laws.rs` and `linear.rs` the invariants. `names/` is a separate simulation.
+//! `laws.rs` and `linear.rs` the invariants. `names/` and `branches/` are separate simulations.
 
 // The number of seeds comes from the environment.
 #![allow(clippy::disallowed_methods)]
 #![allow(missing_docs, unreachable_pub)]
 
+mod branches;
 mod client;
 mod disk;
 mod filters;
@@ -27,6 +28,7 @@ mod register;
 mod run;
 mod shape;
 mod store;
+mod trap;
 mod world;
 
 use std::collections::BTreeMap;
@@ -41,6 +43,8 @@ use store::StoreDefect;
 const SEEDS: u64 = 400;
 /// Seeds in a default run of the name simulation, which is much cheaper per seed.
 const NAME_SEEDS: u64 = 1_500;
+/// Seeds in a default run of the branch simulation.
+const BRANCH_SEEDS: u64 = 100;
 /// Threads that run seeds; each simulation is on one.
 const THREADS: usize = 2;
 /// Seeds within which a broken store must be detected.
@@ -199,6 +203,17 @@ fn seeds_keep_every_law() {
 #[test]
 fn names_keep_their_meaning() {
     run_seeds("names_keep", NAME_SEEDS, &NAME_FAULTS, names::simulate);
+}
+
+#[test]
+fn branches_snapshots_and_backups_survive_a_kill_at_every_step() {
+    let steps = branches::STEPS.map(|step| step.name);
+    run_seeds(
+        "branches_snapshots",
+        BRANCH_SEEDS,
+        &steps,
+        branches::simulate,
+    );
 }
 
 #[test]

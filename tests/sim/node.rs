@@ -87,7 +87,7 @@ impl Gate {
         });
     }
 
-    fn kill(&self) {
+    pub(crate) fn kill(&self) {
         self.change(RunState::Stalls, RunState::Dead);
         self.change(RunState::Runs, RunState::Dead);
     }

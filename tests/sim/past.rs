@@ -23,10 +23,13 @@ impl Client {
         let sent_ms = self.world.now_ms();
         self.note(format_args!("{} reads as of {seq}", NAMESPACES[KEPT]));
         let asked = QueryRequest {
-            as_of: Some(AsOf {
-                seq,
-                namespace: None,
-            }),
+            as_of: Some(
+                AsOf {
+                    seq,
+                    namespace: None,
+                }
+                .into(),
+            ),
             ..QueryRequest::from(query(None, Consistency::Strong))
         };
         let name = name_of(KEPT);

@@ -9,6 +9,7 @@ use tokio::time::Instant;
 use xxhash_rust::xxh3::Xxh3;
 
 use crate::random::Random;
+use crate::trap::Trap;
 
 /// Wall time at which every simulation begins, milliseconds.
 const BEGAN_AT_MS: i64 = 1_700_000_000_000;
@@ -26,6 +27,7 @@ pub(crate) struct World {
     pub(crate) network: Tasks,
     /// Violations detected during the run.
     alarms: Mutex<Vec<String>>,
+    pub(crate) trap: Mutex<Option<Trap>>,
 }
 
 struct Trace {
@@ -61,6 +63,7 @@ impl World {
             stormy: Mutex::new(false),
             network: Tasks::default(),
             alarms: Mutex::default(),
+            trap: Mutex::default(),
         }
     }
 

@@ -35,7 +35,8 @@ const LAYERS: &[(&str, &str)] = &[
     ("write",            "CORE IO namespace read maintain"),
     ("catalog",          "CORE IO STORAGE namespace maintain"),
     ("repair",           "CORE IO STORAGE namespace maintain catalog"),
-    ("engine",           "CORE IO namespace read maintain write catalog repair"),
+    ("history",          "CORE IO STORAGE namespace read maintain write catalog"),
+    ("engine",           "CORE IO namespace read maintain write catalog repair history"),
     ("background",       "CORE IO engine"),
     ("db",               "CORE IO engine background"),
     // Server. `http` needs `runtime` for the memory permits of request bodies, and `text` for highlights.

@@ -8,6 +8,10 @@ use std::fmt;
 pub enum Code {
     /// `as_of` lies beyond the end of the log.
     AsOfNotReached,
+    /// A backup of this name exists.
+    BackupExists,
+    /// The backup does not exist.
+    BackupNotFound,
     /// The body is not valid gzip.
     BadGzip,
     /// The client stopped sending the body.
@@ -42,6 +46,8 @@ pub enum Code {
     InvalidStoreUrl,
     /// The request has the wrong shape.
     Malformed,
+    /// A branch and its source changed the same documents.
+    MergeConflict,
     /// The route has other methods.
     MethodNotAllowed,
     /// `min_seq` lies beyond the end of the log.
@@ -74,6 +80,10 @@ pub enum Code {
     OutcomeUnknown,
     /// A server returned an error to the command line.
     ServerRefused,
+    /// A snapshot of this name exists.
+    SnapshotExists,
+    /// The snapshot does not exist.
+    SnapshotNotFound,
     /// The historical state is no longer retained.
     StateNotRetained,
     /// A store request failed.
@@ -107,6 +117,8 @@ impl Code {
     pub fn name(self) -> &'static str {
         match self {
             Self::AsOfNotReached => "as_of_not_reached",
+            Self::BackupExists => "backup_exists",
+            Self::BackupNotFound => "backup_not_found",
             Self::BadGzip => "bad_gzip",
             Self::BodyStalled => "body_stalled",
             Self::BodyTooLarge => "body_too_large",
@@ -124,6 +136,7 @@ impl Code {
             Self::InvalidRequest => "invalid_request",
             Self::InvalidStoreUrl => "invalid_store_url",
             Self::Malformed => "malformed",
+            Self::MergeConflict => "merge_conflict",
             Self::MethodNotAllowed => "method_not_allowed",
             Self::MinSeqNotReached => "min_seq_not_reached",
             Self::NamespaceCaseConflict => "namespace_case_conflict",
@@ -140,6 +153,8 @@ impl Code {
             Self::OperationNotFound => "operation_not_found",
             Self::OutcomeUnknown => "outcome_unknown",
             Self::ServerRefused => "server_refused",
+            Self::SnapshotExists => "snapshot_exists",
+            Self::SnapshotNotFound => "snapshot_not_found",
             Self::StateNotRetained => "state_not_retained",
             Self::StoreUnavailable => "store_unavailable",
             Self::StoreUnfit => "store_unfit",

@@ -48,8 +48,14 @@ pub enum Fact {
     RowsIndexed(u64),
     /// The rows that a bulk load committed before it failed.
     RowsUpserted(u64),
-    /// The commits of a bulk load before it failed.
+    /// The commits of a bulk load, merge or undo before it failed.
     Commits(u64),
+    /// The position of the oldest state that can be read.
+    OldestSeq(WalSeq),
+    /// The number of documents that both sides of a merge changed.
+    Conflicts(u64),
+    /// The first ids of those documents, separated by commas.
+    Ids(String),
 }
 
 impl Fact {
@@ -77,6 +83,9 @@ impl Fact {
             Self::RowsIndexed(value) => ("rows_indexed", value),
             Self::RowsUpserted(value) => ("rows_upserted", value),
             Self::Commits(value) => ("commits", value),
+            Self::OldestSeq(value) => ("oldest_seq", value),
+            Self::Conflicts(value) => ("conflicts", value),
+            Self::Ids(value) => ("ids", value),
         }
     }
 }

@@ -12,7 +12,7 @@ pub const MAGIC: [u8; 8] = *b"ELACSYM\0";
 /// The base format level, readable by every version.
 pub const LEVEL: u16 = 1;
 /// The newest supported format level, written only for objects that require it.
-pub const NEWEST_LEVEL: u16 = 4;
+pub const NEWEST_LEVEL: u16 = 5;
 /// Bytes before the payload.
 pub const HEADER_BYTES: usize = 64;
 /// Offset of the header's reserved bytes, which extend to the checksum.
@@ -44,6 +44,12 @@ pub enum ObjectKind {
     Marker = 9,
     /// Clusters of joined segments.
     Joined = 10,
+    /// The files that a branch needs of its source.
+    Pin = 11,
+    /// The record that completes a backup.
+    Backup = 12,
+    /// The contents of a backup.
+    BackupManifest = 13,
 }
 
 /// Wraps a payload of level 1.

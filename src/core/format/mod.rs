@@ -6,6 +6,7 @@
 // These lints enforce that offsets are bounds-checked.
 #![deny(clippy::unwrap_used, clippy::indexing_slicing)]
 
+pub mod backup;
 pub mod deletions;
 pub mod dirty;
 mod effects;

@@ -317,6 +317,33 @@ pub fn parse_deletions(id: NamespaceId, key: &str) -> Result<(WalSeq, u32)> {
         .ok_or_else(|| Error::corrupted(format!("object `{key}` is not a deletion bitmap")))
 }
 
+/// The n-th file copied into a namespace under `claim`, of the same kind as `original`.
+pub fn copied_file(id: NamespaceId, claim: WalSeq, n: u32, original: &str) -> String {
+    match original.rsplit_once('.') {
+        Some((_, "parquet")) => segment_parquet(id, claim, n),
+        Some((_, "idx")) => segment_index(id, claim, n),
+        _ => deletions(id, claim, n),
+    }
+}
+
+/// Prefix of the pins that branches hold on a namespace.
+pub fn pin_prefix(id: NamespaceId) -> String {
+    format!("ns/{id}/pins/")
+}
+
+/// The pin that `branch` holds on its source.
+pub fn pin(source: NamespaceId, branch: NamespaceId) -> String {
+    format!("{}{branch}", pin_prefix(source))
+}
+
+/// Parses the key of a pin into its branch.
+pub fn parse_pin(source: NamespaceId, key: &str) -> Option<NamespaceId> {
+    key.strip_prefix(&pin_prefix(source))?
+        .parse()
+        .ok()
+        .map(NamespaceId)
+}
+
 /// Prefix of the drop markers, which list oldest first.
 pub const DROPPED: &str = "dropped/";
 

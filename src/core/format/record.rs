@@ -1,6 +1,8 @@
-//! Small records, stored as JSON in the common envelope: the store record, name records, birth records and hints.
+//! Small records, stored as JSON in the common envelope: the store record, name records, birth records, hints and pins.
 //!
 //! Format: `docs/format/records.md`.
+
+use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
@@ -8,8 +10,8 @@ use super::frame::{self, ObjectKind};
 use super::json;
 use super::path::KeyKind;
 use crate::error::Result;
-use crate::lsm::State;
 use crate::lsm::entry::Id16;
+use crate::lsm::{State, checkpoint};
 use crate::types::{NamespaceId, Timestamp};
 
 /// `STORE`: the identity of the bucket.
@@ -47,11 +49,43 @@ pub enum NameRecord {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "genesis", rename_all = "snake_case", deny_unknown_fields)]
 pub enum Genesis {
-    /// Created empty.
+    /// Created empty, or as a copy.
     Created {
         /// The original name; informational only.
         name: String,
     },
+    /// Created as a branch.
+    Branched {
+        /// The original name; informational only.
+        name: String,
+        /// The namespace that may hold its pin.
+        parent: NamespaceId,
+    },
+}
+
+impl Genesis {
+    /// The original name.
+    pub fn name(&self) -> &str {
+        match self {
+            Self::Created { name } | Self::Branched { name, .. } => name,
+        }
+    }
+
+    /// The source, if the namespace is a branch.
+    pub fn parent(&self) -> Option<NamespaceId> {
+        match self {
+            Self::Created { .. } => None,
+            Self::Branched { parent, .. } => Some(*parent),
+        }
+    }
+}
+
+/// A pin: the objects that a branch needs of its source, which may itself have borrowed some of them. It only ever shrinks.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Pin {
+    /// The keys of the objects.
+    pub objects: BTreeSet<String>,
 }
 
 /// The advisory hint of a name: its incarnation and a recent state.
@@ -112,6 +146,17 @@ impl Record for NameRecord {
 }
 impl Record for Genesis {
     const KIND: ObjectKind = ObjectKind::Genesis;
+
+    fn level(&self) -> u16 {
+        self.parent().map_or(frame::LEVEL, |_| checkpoint::LEVEL)
+    }
+}
+impl Record for Pin {
+    const KIND: ObjectKind = ObjectKind::Pin;
+
+    fn level(&self) -> u16 {
+        checkpoint::LEVEL
+    }
 }
 impl Record for Hint {
     const KIND: ObjectKind = ObjectKind::Hint;
@@ -129,6 +174,7 @@ impl Record for State {
 
     fn level(&self) -> u16 {
         let of_log = match (self.slot_hash, self.restored) {
+            _ if self.level >= checkpoint::LEVEL.into() => checkpoint::LEVEL,
             (Some(_), _) => 3,
             (None, Some(_)) => 2,
             (None, None) => 1,

@@ -102,6 +102,11 @@ impl References {
         Ok(())
     }
 
+    /// Adds objects that only branches reference.
+    pub fn add_pinned(&mut self, keys: impl IntoIterator<Item = String>) {
+        self.paths.extend(keys);
+    }
+
     /// Lists each segment, without deletions, once per index file, with the first object to reference it. Entries of the same
     /// segment are adjacent.
     pub fn segments(&self) -> impl Iterator<Item = (&Segment, &str)> {

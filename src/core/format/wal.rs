@@ -376,14 +376,17 @@ fn kind_number(entry: &Entry) -> u16 {
         Entry::Reap => 15,
         Entry::SetLevel { .. } => 17,
         Entry::Lost { .. } => 18,
+        Entry::Fork { .. } => 19,
+        Entry::Snapshots { .. } => 20,
+        Entry::Restore { .. } => 21,
     }
 }
 
 fn check_kind(key: &str, kind: u16) -> Result<()> {
-    if matches!(kind, 1..=15 | 17 | 18) {
+    if matches!(kind, 1..=15 | 17..=21) {
         return Ok(());
     }
-    Err(unknown(key, "entry kind", "1 to 15, 17 or 18", kind))
+    Err(unknown(key, "entry kind", "1 to 15 or 17 to 21", kind))
 }
 
 struct Frame {

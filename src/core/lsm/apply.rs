@@ -1,4 +1,4 @@
-//! State transitions: the effect of each log entry on a state. Those of merges are in `merge.rs`.
+//! State transitions: the effect of each log entry on a state. See also `merge.rs` and `checkpoint.rs`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,14 +9,18 @@ use super::state::{ApplyOutcome, Block, Lifecycle, PinState, State};
 use super::types::Rotation;
 use super::{chain, invariant};
 use crate::error::{Error, Result};
-use crate::types::{NamespaceSchema, Timestamp, WalSeq, limits};
+use crate::types::{NamespaceSchema, SlotName, Timestamp, WalSeq, limits};
 
 impl State {
     /// Applies the entry of slot `seq + 1`.
     ///
     /// Errors: `Corrupted` if the slot is not the next one or violates an invariant; the state must then be discarded.
     pub fn apply(&mut self, header: &SlotHeader, entry: &Entry) -> Result<ApplyOutcome> {
-        let expected = (self.seq.next(), self.next_slot());
+        let previous = match entry {
+            Entry::Fork { checkpoint, .. } if self.seq == WalSeq(0) => checkpoint.seq,
+            _ => self.seq,
+        };
+        let expected = (previous.next(), self.next_slot());
         if (header.seq, header.slot) != expected {
             return Err(Error::corrupted(format!(
                 "log slot out of place: expected seq {} at {}, found seq {} at {}",
@@ -110,6 +114,22 @@ impl State {
                 ApplyOutcome::Effective
             }
             Entry::Lost { schema, .. } => self.apply_schema(schema.as_ref()),
+            Entry::Fork {
+                rotation,
+                parent,
+                checkpoint,
+            } => {
+                if header.slot != (SlotName { block: 0, idx: 0 }) {
+                    return ApplyOutcome::NoOp("the namespace is already initialised");
+                }
+                (self.created_at, self.rotation) = (header.written_at, *rotation);
+                self.apply_fork(checkpoint, parent.as_ref());
+                ApplyOutcome::Effective
+            }
+            Entry::Snapshots { changes, .. } => self.apply_snapshots(changes),
+            Entry::Restore {
+                source, checkpoint, ..
+            } => self.apply_restore(*source, checkpoint),
         }
     }
 

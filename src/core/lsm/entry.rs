@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::checkpoint::{self, Checkpoint, Parent, RestoreSource, Snapshot};
 use super::segment::{DeletionUpdate, IndexUpdate, Segment, SegmentId};
 use super::types::{Link, MergeInput, Rotation};
 use crate::types::sequence::hex16;
@@ -86,7 +87,7 @@ pub struct Author {
 pub enum ClaimKind {
     /// To turn a prefix of the tail into segments.
     Flush,
-    /// To upload the parts of one large write.
+    /// To upload the files of a restore.
     Write,
     /// To give one segment a new index file.
     IndexBuild,
@@ -216,6 +217,32 @@ pub enum Entry {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         schema: Option<Arc<NamespaceSchema>>,
     },
+    /// The first entry of a branch or copy. Its position follows the checkpoint's, so that segment ids and row versions stay ordered.
+    Fork {
+        /// Block rotation limits.
+        rotation: Rotation,
+        /// The source of a branch; `None` if the namespace owns all its files.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        parent: Option<Parent>,
+        /// The first contents.
+        checkpoint: Checkpoint,
+    },
+    /// Creates, replaces and deletes snapshots atomically.
+    Snapshots {
+        /// Lets the writer find this entry after a failed anchor check.
+        batch: Id16,
+        /// Snapshots by name; `None` deletes one.
+        changes: BTreeMap<String, Option<Snapshot>>,
+    },
+    /// Replaces all documents and the schema with those of a checkpoint.
+    Restore {
+        /// Lets the writer find this entry after a failed anchor check.
+        batch: Id16,
+        /// The holder of the checkpoint's objects.
+        source: RestoreSource,
+        /// The new contents.
+        checkpoint: Checkpoint,
+    },
 }
 
 impl Entry {
@@ -233,6 +260,8 @@ impl Entry {
             }
             Self::Write(write) if !write.authors.is_empty() => Link::LEVEL,
             Self::Undrop { record: Some(_) } => 2,
+            Self::Fork { .. } | Self::Snapshots { .. } | Self::Restore { .. } => checkpoint::LEVEL,
+            Self::SetLevel { level } if *level >= checkpoint::LEVEL.into() => checkpoint::LEVEL,
             _ => 1,
         }
     }
@@ -251,8 +280,11 @@ impl Entry {
             Self::Write(write) => Some(write.batch),
             Self::Schema { batch, .. }
             | Self::Configure { batch, .. }
+            | Self::Snapshots { batch, .. }
+            | Self::Restore { batch, .. }
             | Self::Drop { batch, .. } => Some(*batch),
             Self::Init { .. }
+            | Self::Fork { .. }
             | Self::Claim { .. }
             | Self::Abort { .. }
             | Self::Flush { .. }

@@ -102,6 +102,10 @@ const RULES: &[Rule] = &[
         holds: |state| {
             state.claims.keys().all(|claim| *claim <= state.seq)
                 && state.pins.values().all(|pin| pin.at < state.seq)
+                && state
+                    .snapshots
+                    .values()
+                    .all(|snapshot| snapshot.manifest <= state.seq)
         },
     },
 ];
@@ -117,7 +121,9 @@ const STEP_RULES: &[StepRule] = &[
     },
     StepRule {
         name: "seq rises by one",
-        holds: |before, after| after.seq == before.seq.next(),
+        holds: |before, after| {
+            after.seq == before.seq.next() || (before.seq.0 == 0 && after.reset_at.is_some())
+        },
     },
     StepRule {
         name: "flushed_seq and floor never fall",
@@ -155,6 +161,7 @@ const STEP_RULES: &[StepRule] = &[
                 rows.fold(0_u64, u64::saturating_add)
             };
             match after.flushed_seq == before.flushed_seq {
+                _ if after.reset_at != before.reset_at => true,
                 true => live(after) == live(before),
                 false => {
                     let mut old = before.segments.iter();

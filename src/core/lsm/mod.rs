@@ -8,6 +8,7 @@ pub mod advance;
 pub mod append;
 mod apply;
 pub mod chain;
+pub mod checkpoint;
 pub mod entry;
 mod id_index;
 pub mod indexing;
@@ -28,6 +29,7 @@ mod weight;
 
 pub use advance::{Advance, AdvanceEvent, AdvanceStep};
 pub use append::{Append, AppendEvent, AppendStep};
+pub use checkpoint::{Checkpoint, Parent, RestoreSource, Snapshot};
 pub use entry::{Entry, SlotHeader};
 pub use pick::{Job, Policy};
 pub use probe::{Probe, ProbeEvent, ProbeStep};

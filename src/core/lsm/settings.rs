@@ -34,6 +34,13 @@ pub fn of_config(config: &BTreeMap<String, String>) -> Settings {
     }
 }
 
+/// The settings that a branch, copy or backup inherits: all but the pinning, which costs servers memory.
+pub fn inherited(config: &BTreeMap<String, String>) -> BTreeMap<String, String> {
+    let mut inherited = config.clone();
+    inherited.remove(PINNING);
+    inherited
+}
+
 fn parsed<T: FromStr>(config: &BTreeMap<String, String>, name: &str) -> Option<T> {
     config.get(name).and_then(|value| value.parse().ok())
 }

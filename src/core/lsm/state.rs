@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::checkpoint::{Parent, Snapshot};
 use super::entry::{ClaimKind, Id16, KeyedRequest};
 use super::segment::{Segment, SegmentId};
 use super::settings;
@@ -99,6 +100,15 @@ pub struct State {
     /// The hash of slot `seq`, if it is part of a hash chain.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub slot_hash: Option<SlotHash>,
+    /// The source, if the namespace is a branch.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub parent: Option<Parent>,
+    /// The position of the last fork or restore.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reset_at: Option<WalSeq>,
+    /// Snapshots by name. Shared, since every commit clones the state.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub snapshots: Arc<BTreeMap<String, Snapshot>>,
 }
 
 /// The outcome of applying an entry.
@@ -149,6 +159,9 @@ impl State {
             keyed: VecDeque::new(),
             restored: None,
             slot_hash: None,
+            parent: None,
+            reset_at: None,
+            snapshots: Arc::default(),
         }
     }
 
@@ -246,7 +259,12 @@ impl State {
 
     /// Whether the manifest at `seq` may be deleted: no future state retains it or can pin it.
     pub fn has_released(&self, seq: WalSeq) -> bool {
-        !self.retains(seq) && !self.pins.values().any(|pin| pin.at == seq)
+        !self.retains(seq) && !self.is_pinned(seq)
+    }
+
+    /// Whether a pin or a snapshot holds the manifest at `seq`.
+    pub fn is_pinned(&self, seq: WalSeq) -> bool {
+        self.pins.values().any(|pin| pin.at == seq) || self.has_snapshot_of(seq)
     }
 
     /// The name record of the most recent undelete; 0 if there was none.

@@ -124,7 +124,8 @@ impl Chunk {
         self.len() * size_of::<AtomicU64>()
     }
 
-    fn born_at(&self, row: usize) -> u64 {
+    /// The position of the entry that wrote a row.
+    pub fn born_at(&self, row: usize) -> u64 {
         match &self.born {
             InsertSeqs::Uniform(seq) => *seq,
             InsertSeqs::PerRow(each) => each[row],

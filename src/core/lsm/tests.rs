@@ -172,7 +172,7 @@ fn claim(claim: ClaimKind) -> Entry {
     Entry::Claim { claim, inputs }
 }
 
-fn claimed() -> State {
+pub(super) fn claimed() -> State {
     let mut state = State::initial(Rotation::default());
     step(
         &mut state,

@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 use super::request::AsOf;
 use crate::error::{Code, Error, ErrorKind, Result};
-use crate::types::{NamespaceId, WalSeq};
+use crate::types::{DocId, NamespaceId, WalSeq};
 
 const VERSION: u8 = 1;
 /// No valid cursor is longer, as ids and sort values are limited in size.
@@ -54,6 +54,33 @@ impl Cursor {
             invalid("expected the `next_cursor` of a query with the same `rank_by`, `filters`, `aggregate_by` and `group_by`")
         })
     }
+}
+
+/// Encodes the place after a document in a change feed.
+pub fn place_of_id(id: &DocId) -> Arc<[u8]> {
+    match id {
+        DocId::Uint(id) => [&[0][..], &id.to_be_bytes()].concat(),
+        DocId::Uuid(id) => [&[1][..], id.as_bytes()].concat(),
+        DocId::String(id) => [&[2][..], id.as_bytes()].concat(),
+    }
+    .into()
+}
+
+/// Decodes the result of [`place_of_id`]. Errors: `InvalidRequest` with code `cursor_invalid`.
+pub fn id_of_place(place: &[u8]) -> Result<DocId> {
+    let id = match place.split_first() {
+        Some((0, bytes)) => bytes
+            .try_into()
+            .ok()
+            .map(u64::from_be_bytes)
+            .map(DocId::Uint),
+        Some((1, bytes)) => Uuid::from_slice(bytes).ok().map(DocId::Uuid),
+        Some((2, bytes)) => std::str::from_utf8(bytes)
+            .ok()
+            .map(|id| DocId::String(id.into())),
+        _ => None,
+    };
+    id.ok_or_else(|| invalid("expected the `next_cursor` of a change feed"))
 }
 
 /// Builds the `cursor_invalid` error.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::cursor::Cursor;
 use super::facets::FacetCounts;
+use super::request::AsOf;
 use super::search::Interpretation;
 use crate::text::Fragment;
 use crate::types::nesting::Containers;
@@ -26,6 +27,33 @@ pub enum ComputedValue {
     Dist(Dist),
     /// Highlighted text fragments.
     Fragments(Vec<Fragment>),
+    /// The difference from an earlier result.
+    Change(Change),
+}
+
+/// The difference of a row between two results of a query.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Change {
+    /// Only the later result has the row.
+    Added,
+    /// Both have it, and its document differs.
+    Changed,
+    /// Only the earlier result has it.
+    Left,
+}
+
+impl Change {
+    /// The name of the computed value that holds it.
+    pub const FIELD: &'static str = "$change";
+
+    /// The name that the API uses.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Added => "added",
+            Self::Changed => "changed",
+            Self::Left => "left",
+        }
+    }
 }
 
 /// A subquery's contribution to a result row.
@@ -248,6 +276,8 @@ pub struct QueryResponse {
     pub nesting: Containers,
     /// The namespace's distance metric.
     pub metric: Option<DistanceMetric>,
+    /// The `since` that resumes after these changes; `None` without `since`, or if more pages follow.
+    pub next_since: Option<AsOf>,
 }
 
 impl QueryResponse {
@@ -291,7 +321,7 @@ impl Row {
         };
         let fragments = self.computed.iter().flat_map(|(_, value)| match value {
             ComputedValue::Fragments(fragments) => &fragments[..],
-            ComputedValue::Dist(_) => &[],
+            ComputedValue::Dist(_) | ComputedValue::Change(_) => &[],
         });
         let fragments = fragments.map(|fragment| size_of::<Fragment>() + fragment.text.len());
         let terms = self

@@ -10,7 +10,7 @@ use super::search::SearchQuery;
 use crate::text::HighlightOptions;
 use crate::types::document::RawValue;
 use crate::types::filter::Filter;
-use crate::types::{DistanceMetric, NamespaceId, WalSeq};
+use crate::types::{DistanceMetric, NamespaceId, Timestamp, WalSeq};
 
 pub use score::{Curve, ScoreExpr};
 
@@ -133,6 +133,32 @@ pub struct AsOf {
     pub seq: WalSeq,
     /// The namespace id, as names can be reused. `None` for the namespace that currently has the name.
     pub namespace: Option<NamespaceId>,
+}
+
+/// A point in a namespace's history.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub enum Point {
+    /// A log position.
+    Seq(AsOf),
+    /// The last entry written at or before a time, by its writer's clock.
+    Time(Timestamp),
+    /// The snapshot of this name.
+    Snapshot(Arc<str>),
+}
+
+impl From<AsOf> for Point {
+    fn from(as_of: AsOf) -> Self {
+        Self::Seq(as_of)
+    }
+}
+
+impl From<WalSeq> for Point {
+    fn from(seq: WalSeq) -> Self {
+        Self::Seq(AsOf {
+            seq,
+            namespace: None,
+        })
+    }
 }
 
 /// A row query.
@@ -280,7 +306,9 @@ pub struct QueryRequest {
     /// The consistency level; with `as_of`, it applies to the lookup of the namespace's newest state.
     pub consistency: Consistency,
     /// The historical state to read; `None` for one as fresh as `consistency` requires.
-    pub as_of: Option<AsOf>,
+    pub as_of: Option<Point>,
+    /// The earlier state to compare with: only rows that were added, changed or left since then are returned.
+    pub since: Option<Point>,
     /// Whether unreadable segments may be skipped and reported in the response.
     pub allow_degraded: bool,
     /// The plan to force where it applies; `None` for the cheapest.
@@ -395,6 +423,14 @@ impl Aggregate {
 }
 
 impl QueryRequest {
+    /// The query of a change feed: a request with `since` for rows in id order.
+    pub fn feed(&self) -> Option<&Query> {
+        match (self.asks.as_slice(), &self.since, &self.fuse) {
+            ([Subquery::Rows(query)], Some(_), None) if query.rank_by == RankBy::Id => Some(query),
+            _ => None,
+        }
+    }
+
     /// Creates a strongly consistent request with default options.
     pub fn new(asks: Vec<Subquery>) -> Self {
         Self {
@@ -404,6 +440,7 @@ impl QueryRequest {
             explain_rows: false,
             consistency: Consistency::Strong,
             as_of: None,
+            since: None,
             allow_degraded: false,
             plan: None,
             target_recall: None,

@@ -94,8 +94,19 @@ pub enum DocId {
     String(Box<str>),
 }
 
-/// A borrowed document id.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+/// Validates the name of a snapshot or backup, which follows the rule for namespaces. Errors: `InvalidRequest`.
+pub fn validate_name(what: &str, name: &str) -> Result<()> {
+    NamespaceName::parse(name).map(drop).map_err(|_| {
+        Error::invalid(format!(
+            "invalid {what} name `{}`: expected 1 to {} characters of A-Z a-z 0-9 - _ . other than `.` and `..`",
+            name.chars().take(200).collect::<String>(),
+            limits::NAMESPACE_NAME_BYTES_MAX
+        ))
+    })
+}
+
+/// A borrowed document id, ordered like [`DocId`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum IdRef<'a> {
     /// Unsigned 64-bit integer.
     Uint(u64),

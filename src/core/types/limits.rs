@@ -145,6 +145,8 @@ pub const COMPACTION_RATE_MIN: u64 = 4 << 20;
 pub const HISTORY_MS: u64 = 60 * 60 * 1_000;
 /// Maximum number of manifests retained for history: the state lists each one.
 pub const HISTORY_MANIFESTS_MAX: usize = 256;
+/// Snapshots per namespace: every manifest lists them.
+pub const SNAPSHOTS_MAX: usize = 1_000;
 /// Delay between replacing an object and garbage collection, and between collections; each costs two LISTs.
 pub const GC_INTERVAL_MS: u64 = 15 * 60 * 1_000;
 /// Time without an upload after which a claim's files are treated as garbage.

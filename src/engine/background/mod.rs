@@ -11,6 +11,10 @@ mod sweep;
 #[cfg(test)]
 mod tests;
 
+use std::pin::pin;
+
+use futures::future;
+
 use crate::engine::{Engine, World};
 use crate::runtime::Shutdown;
 use crate::runtime::tasks::Tasks;
@@ -60,11 +64,8 @@ impl Background {
         let (stop, tasks) = (Shutdown::new(), Tasks::default());
         let (maintained, stopped) = (engine.clone(), stop.clone());
         tasks.spawn(async move {
-            tokio::select! {
-                        biased;
-                        () = stopped.triggered() => {}
-                        () = maintained.run_maintenance() => {}
-            }
+            let scheduled = future::join(maintained.run_maintenance(), maintained.run_backups());
+            future::select(pin!(stopped.triggered()), pin!(scheduled)).await;
         });
         let finder = Finder::new(engine, world, options);
         tasks.spawn(finder.run(stop.clone()));

@@ -143,7 +143,7 @@ pub(super) async fn revive_log(namespace: &Arc<Namespace>, record: u64) -> Resul
     revived.await.map(drop)
 }
 
-fn exists(name: &NamespaceName) -> Error {
+pub(super) fn exists(name: &NamespaceName) -> Error {
     Error::new(
         ErrorKind::Conflict,
         Code::NamespaceExists,

@@ -1,8 +1,9 @@
-//! The catalog: binds names to namespaces, and opens, creates, deletes and reaps them.
+//! The catalog: binds names to namespaces, and opens, creates, forks, deletes and reaps them.
 //!
 //! Owns: name records and the set of open namespaces. Must not know: queries, write requests.
 //! Read `registry.rs` first, then `name.rs` and `lifecycle.rs`.
 
+mod fork;
 mod lifecycle;
 pub(crate) mod name;
 mod reap;

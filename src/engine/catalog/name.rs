@@ -134,9 +134,7 @@ async fn born_as(
     let decode = |bytes: Bytes| record::decode::<Genesis>(&genesis, &bytes);
     let read = read_verified(&genesis, || bucket.get(&genesis), decode);
     match read.await?.found() {
-        Some(Genesis::Created { name: born }) if born != name.as_str() => {
-            Err(corrupt(key, "name", name, born))
-        }
+        Some(born) if born.name() != name.as_str() => Err(corrupt(key, "name", name, born.name())),
         // Without its birth record there is nothing to compare with.
         Some(_) | None => Ok(()),
     }

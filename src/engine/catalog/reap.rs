@@ -2,25 +2,27 @@
 //!
 //! A `Reap` entry ends the log permanently. Only that state's manifest and the birth record remain. Without the manifest, a
 //! stalled writer would mistake the namespace for a new one. Reaping is idempotent and may run concurrently on any node.
-//! Markers under `dropped/` form the work queue.
+//! Files that branches have pinned stay, and so does the marker, until the last branch releases them. Markers under `dropped/` form the work queue.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use bytes::Bytes;
 use futures::stream::{self, StreamExt, TryStreamExt};
 
 use super::Catalog;
 use super::lifecycle::drop_unnamed;
 use super::name::{self, NameBinding};
-use crate::error::{Error, Fact, Result};
+use super::registry::begin_empty_log;
+use crate::error::Result;
+use crate::format::path;
 use crate::format::record::{self, Genesis};
-use crate::format::{manifest as codec, path};
 use crate::lsm::state::Lifecycle;
 use crate::lsm::{Entry, State};
 use crate::maintain;
+use crate::manifest::pins;
 use crate::namespace::{Namespace, NodeState, is_purge, purged};
-use crate::store::{Ownership, StoreKind, create_once, read_verified};
+use crate::store::{StoreKind, read_decoded};
 use crate::types::{NamespaceId, NamespaceName, Timestamp};
 
 /// Markers per list request.
@@ -135,10 +137,18 @@ impl Catalog {
         now: Timestamp,
     ) -> Result<ReapOutcome> {
         let shared = &self.shared;
-        let Some(name) = born_as(shared, id).await? else {
+        let Some(genesis) = genesis_of(shared, id).await? else {
             return Ok(ReapOutcome::Nothing);
         };
-        let namespace = self.open_incarnation(&name, id, 0).await?;
+        let name = NamespaceName::parse(genesis.name())?;
+        let namespace = match self.open_incarnation(&name, id, 0).await {
+            Err(_) if self.is_unborn(&name, id).await? => {
+                // Taking the first slot stops a fork that is only slow.
+                begin_empty_log(shared, &shared.wal(id)).await?;
+                self.open_incarnation(&name, id, 0).await?
+            }
+            opened => opened?,
+        };
         let mut state = Arc::clone(&namespace.view().state);
         if state.life != Lifecycle::Reaped {
             if let Some(left) = self.not_over(&name, &namespace, &state, since).await? {
@@ -156,18 +166,9 @@ impl Catalog {
             }
         }
         let tombstone = path::manifest(id, state.seq);
-        let bytes = Bytes::from(codec::encode(&state));
-        if let Ownership::Other(_) = create_once(&*shared.bucket, &tombstone, bytes).await? {
-            shared.metrics.wal.divergence_alarms_total.inc();
-            return Err(Error::corrupted(format!(
-                "object `{tombstone}` does not match the state replayed from the log"
-            ))
-            .with_fact(Fact::Object(tombstone)));
-        }
-        let mut deleted = 0;
+        maintain::create_manifest(shared, id, &state).await?;
+        let (mut deleted, is_pinned) = delete_files(shared, id, genesis.parent()).await?;
         for prefix in [
-            path::segment_prefix(id),
-            path::deletions_prefix(id),
             path::manifest_prefix(id),
             path::floor_prefix(id),
             path::joined_prefix(id),
@@ -187,12 +188,26 @@ impl Catalog {
         let metrics = &shared.metrics.gc;
         metrics.deleted_objects_total.inc_by(deleted);
         Ok(match deleted {
+            0 if is_pinned => ReapOutcome::Held,
             0 => ReapOutcome::Nothing,
             _ => {
                 tracing::info!(namespace = %name, namespace_id = %id, objects = deleted, "dropped namespace was removed");
                 ReapOutcome::Deleted(deleted)
             }
         })
+    }
+
+    /// Whether an incarnation has neither a name nor a log: its creator stopped after the birth record.
+    pub(super) async fn is_unborn(&self, name: &NamespaceName, id: NamespaceId) -> Result<bool> {
+        let bucket = &*self.shared.bucket;
+        for prefix in [path::wal_prefix(id), path::manifest_prefix(id)] {
+            if !bucket.list(&prefix, None, Some(1)).await?.is_empty() {
+                return Ok(false);
+            }
+        }
+        Ok(
+            !matches!(name::resolve(bucket, name).await?, NameBinding::Live { id: live, .. } if live == id),
+        )
     }
 
     /// Counts the objects that reaping a namespace would delete.
@@ -206,7 +221,12 @@ impl Catalog {
             return Ok(ReapOutcome::Nothing);
         }
         let listed = bucket.list(&path::all_of(id), None, None).await?;
-        Ok(match listed.len() as u64 {
+        let keys = listed.into_iter().map(|object| (object.key, ()));
+        let mut keys: BTreeMap<String, ()> = keys
+            .filter(|(key, ())| path::parse_pin(id, key).is_none())
+            .collect();
+        pins::exclude(bucket, id, &mut keys).await?;
+        Ok(match keys.len() as u64 {
             // The birth record and the final manifest.
             0..=2 => ReapOutcome::Nothing,
             n_objects => ReapOutcome::Deleted(n_objects - 1),
@@ -246,8 +266,8 @@ impl Catalog {
                 Some(ReapOutcome::Held)
             }
             (_, false) if is_purge(since) => None,
-            // The marker may predate the undelete.
-            (_, false) if state.restored.is_some() => {
+            // The marker may predate the undelete, or be the one that a fork starts with.
+            (_, false) if state.restored.is_some() || state.reset_at.is_some() => {
                 let now = self.shared.store_time_or_own().await?;
                 (!self.is_over(namespace.id(), now).await?).then_some(ReapOutcome::Held)
             }
@@ -298,27 +318,69 @@ pub(super) async fn marks(shared: &NodeState) -> Result<Vec<(Timestamp, Namespac
 
 /// Returns the name in an incarnation's birth record, or `None` if there is no record.
 pub(crate) async fn born_as(shared: &NodeState, id: NamespaceId) -> Result<Option<NamespaceName>> {
-    let key = path::genesis(id);
-    let decode = |bytes: Bytes| record::decode::<Genesis>(&key, &bytes);
-    let read = read_verified(&key, || shared.bucket.get(&key), decode);
-    match read.await?.found() {
-        Some(Genesis::Created { name }) => NamespaceName::parse(&name).map(Some),
-        None => Ok(None),
+    genesis_of(shared, id)
+        .await?
+        .map(|genesis| NamespaceName::parse(genesis.name()))
+        .transpose()
+}
+
+async fn genesis_of(shared: &NodeState, id: NamespaceId) -> Result<Option<Genesis>> {
+    read_decoded(&*shared.bucket, &path::genesis(id), record::decode).await
+}
+
+/// Deletes the files of a reaped namespace, and releases those of its source, unless its own branches hold them. Returns the
+/// number deleted, and whether any is held.
+async fn delete_files(
+    shared: &NodeState,
+    id: NamespaceId,
+    parent: Option<NamespaceId>,
+) -> Result<(u64, bool)> {
+    let bucket = &*shared.bucket;
+    let mut borrowed = match parent {
+        Some(parent) => pins::read(bucket, parent, id).await?,
+        None => BTreeSet::new(),
+    };
+    let mut files: BTreeMap<String, ()> = borrowed.iter().map(|key| (key.clone(), ())).collect();
+    for prefix in [path::segment_prefix(id), path::deletions_prefix(id)] {
+        files.extend(
+            bucket
+                .list(&prefix, None, None)
+                .await?
+                .into_iter()
+                .map(|object| (object.key, ())),
+        );
     }
+    let held = pins::exclude(bucket, id, &mut files).await?;
+    let n_borrowed = borrowed.len();
+    files.retain(|key, ()| !borrowed.remove(key));
+    if let Some(parent) = parent.filter(|_| borrowed.len() < n_borrowed) {
+        pins::shrink(bucket, parent, id, borrowed).await?;
+    }
+    Ok((
+        delete_keys(shared, files.into_keys().collect()).await?,
+        !held.is_empty(),
+    ))
 }
 
 /// Deletes all objects under `prefix` except `but`, and returns their count.
 async fn delete_below(shared: &NodeState, prefix: &str, but: &str) -> Result<u64> {
-    let mut deleted = 0;
-    let mut listed = shared.bucket.list(prefix, None, None).await?;
-    listed.retain(|object| object.key != but);
-    let mut deletes = stream::iter(listed)
-        .map(|object| async move { shared.bucket.delete(&object.key).await })
-        .buffer_unordered(REQUESTS_AT_ONCE);
-    while deletes.try_next().await?.is_some() {
-        deleted += 1;
-    }
-    Ok(deleted)
+    let keys = shared
+        .bucket
+        .list(prefix, None, None)
+        .await?
+        .into_iter()
+        .map(|object| object.key);
+    delete_keys(shared, keys.filter(|key| key != but).collect()).await
+}
+
+async fn delete_keys(shared: &NodeState, keys: Vec<String>) -> Result<u64> {
+    let n_keys = keys.len() as u64;
+    let deletes = stream::iter(keys).map(|key| async move { shared.bucket.delete(&key).await });
+    deletes
+        .buffer_unordered(REQUESTS_AT_ONCE)
+        .try_collect::<()>()
+        .await?;
+    Ok(n_keys)
 }
 
 /// Whether an object is older than any proof a node may trust, by the store's clock.

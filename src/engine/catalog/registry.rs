@@ -14,7 +14,7 @@ use crate::error::{Code, Error, Result};
 use crate::format::record::{self, Genesis, Hint, NameRecord};
 use crate::format::{Effects, path, wal as codec};
 use crate::lsm::naming::{self, Step};
-use crate::lsm::{Entry, Rotation, State, Tail};
+use crate::lsm::{Entry, Rotation, State};
 use crate::maintain;
 use crate::namespace::{
     FreshView, Log, Namespace, NodeState, Speculation, TailAnchor, TailLoad, View, load_tail,
@@ -22,7 +22,7 @@ use crate::namespace::{
 };
 use crate::store::{Ownership, StoreKind, create_once};
 use crate::telemetry::Span;
-use crate::types::{NamespaceId, NamespaceName};
+use crate::types::{NamespaceId, NamespaceName, WalSeq};
 use crate::wal::{AppendStatus, Proof, Wal};
 
 /// Approximate size of the records that create a namespace.
@@ -161,7 +161,7 @@ impl Catalog {
         }
     }
 
-    fn keep(&self, namespace: Arc<Namespace>) -> Arc<Namespace> {
+    pub(super) fn keep(&self, namespace: Arc<Namespace>) -> Arc<Namespace> {
         self.close_beyond_budget(&namespace.name);
         let view = namespace.view();
         maintain::start_upkeep(&namespace, &view);
@@ -219,7 +219,7 @@ impl Catalog {
     }
 
     /// Opens the incarnation a name resolves to. The inner `Err` is the number of the record that would create one.
-    async fn resolve_live<T: Send>(
+    pub(super) async fn resolve_live<T: Send>(
         &self,
         name: &NamespaceName,
         work: Option<&dyn Speculation<T>>,
@@ -315,7 +315,7 @@ impl Catalog {
         create_once(bucket, &path::genesis(id), bytes).await?;
         let wal = self.shared.wal(id);
         let began_ms = self.shared.clock.monotonic_ms();
-        let log = begin_log(&self.shared, &wal).await?;
+        let log = begin_empty_log(&self.shared, &wal).await?;
         let created = NameRecord::Created { namespace: id };
         match name::put_record(bucket, name, record, created).await? {
             Ownership::Ours => {
@@ -374,28 +374,42 @@ async fn verify_hint<T: Send>(
     Ok(holds.then(|| NamespaceLookup::opened(Arc::clone(&namespace), view, early.flatten())))
 }
 
-/// Writes the first slot of a new incarnation.
-async fn begin_log(shared: &NodeState, wal: &Wal) -> Result<Log> {
+/// Writes the first slot of an empty incarnation.
+pub(super) async fn begin_empty_log(shared: &NodeState, wal: &Wal) -> Result<Log> {
     let rotation = shared.options.rotation;
-    // The base state of an open without a manifest. The entry supplies the rest.
-    let mut state = State::initial(Rotation::default());
-    let mut proof = Proof::default();
     let entry = Entry::Init {
         created_at_ms: shared.clock.now().0,
         rotation: (rotation != Rotation::default()).then_some(rotation),
     };
+    begin_log(wal, WalSeq(0), entry).await
+}
+
+/// Writes the first slot of an incarnation, at the position after `seq`.
+pub(super) async fn begin_log(wal: &Wal, seq: WalSeq, entry: Entry) -> Result<Log> {
+    // The base state of an open without a manifest. The entry supplies the rest.
+    let mut state = State::initial(Rotation::default());
+    let mut proof = Proof::default();
     let mut body = codec::Body::encode(&entry, &Effects::default())?;
-    match wal.append(&state, &mut body, &mut proof).await? {
+    match wal
+        .append(
+            &State {
+                seq,
+                ..state.clone()
+            },
+            &mut body,
+            &mut proof,
+        )
+        .await?
+    {
         AppendStatus::Committed(header) => {
             state.apply(&header, &entry)?;
             Ok(Log {
-                state: Arc::new(state),
-                tail: Tail::default(),
                 proof,
+                ..Log::flushed(Arc::new(state))
             })
         }
-        AppendStatus::Lost | AppendStatus::Reopen => Err(Error::internal(format!(
-            "the log of new namespace {} has another writer",
+        AppendStatus::Lost | AppendStatus::Reopen => Err(Error::unavailable(format!(
+            "new namespace {} was taken for abandoned before its log began: try again",
             wal.id()
         ))),
     }

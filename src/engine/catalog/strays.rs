@@ -1,6 +1,6 @@
 //! Strays: namespaces with neither a name nor a marker for the reaper.
 //!
-//! A crash during a create or delete can leave one, as can a write that reaches a reaped log. Finding them costs a request
+//! A crash during a create or delete can leave one, as can a write that reaches a reaped log, or a pin that arrives after its branch is gone. Finding them costs a request
 //! per namespace ever created, so only `elacsym gc` does it.
 
 use std::collections::BTreeSet;
@@ -12,6 +12,7 @@ use super::reap::{born_as, marks};
 use crate::error::Result;
 use crate::format::path::{self, KeyKind};
 use crate::lsm::state::Lifecycle;
+use crate::lsm::{Rotation, State};
 use crate::namespace::purged;
 use crate::store::ListEntry;
 use crate::types::NamespaceId;
@@ -40,7 +41,40 @@ impl Catalog {
             if !marked.contains(&id) && self.is_stray(id, &listed, dry_run).await? {
                 found += 1;
             }
+            found += self.mark_stray_pins(id, &marked, dry_run).await?;
         }
+    }
+
+    /// Counts the old pins on `source` whose branches are neither named nor marked, and marks those.
+    async fn mark_stray_pins(
+        &self,
+        source: NamespaceId,
+        marked: &BTreeSet<NamespaceId>,
+        dry_run: bool,
+    ) -> Result<u64> {
+        let (bucket, mut found) = (&*self.shared.bucket, 0);
+        for pin in bucket.list(&path::pin_prefix(source), None, None).await? {
+            let Some(branch) =
+                path::parse_pin(source, &pin.key).filter(|branch| !marked.contains(branch))
+            else {
+                continue;
+            };
+            let Some(name) = born_as(&self.shared, branch).await? else {
+                continue;
+            };
+            let is_named = matches!(name::resolve(bucket, &name).await?, NameBinding::Live { id, .. } if id == branch);
+            if is_named {
+                continue;
+            }
+            let now = self.shared.store_time_or_own().await?;
+            if now.0.saturating_sub(pin.last_modified.0) >= CREATION_MS_MAX {
+                found += 1;
+                if !dry_run {
+                    self.shared.mark_dropped(branch, Some(now)).await?;
+                }
+            }
+        }
+        Ok(found)
     }
 
     /// Whether a namespace is a stray, judging by its first objects. If so, marks it.
@@ -58,8 +92,12 @@ impl Catalog {
             return Ok(false);
         }
         let now = self.shared.store_time_or_own().await?;
-        let namespace = self.open_incarnation(&name, id, 0).await?;
-        let state = Arc::clone(&namespace.view().state);
+        let state = match self.open_incarnation(&name, id, 0).await {
+            Err(_) if self.is_unborn(&name, id).await? => {
+                Arc::new(State::initial(Rotation::default()))
+            }
+            opened => Arc::clone(&opened?.view().state),
+        };
         let since = match state.life {
             Lifecycle::Live if now.0.saturating_sub(birth.last_modified.0) < CREATION_MS_MAX => {
                 return Ok(false);

@@ -20,9 +20,10 @@ use serde::Serialize;
 pub use environment::Environment;
 pub use load::{from_options, load, resolve};
 pub use sections::{
-    AUTO, AuthSettings, BackgroundSettings, BulkSettings, CacheSettings, CompactionSettings,
-    ComputeSettings, FlushSettings, GcSettings, LogSettings, MaintenanceSettings, MetricsSettings,
-    QuerySettings, RetentionSettings, ServerSettings, StorageSettings, TailSettings, WalSettings,
+    AUTO, AuthSettings, BackgroundSettings, BackupSettings, BulkSettings, CacheSettings,
+    CompactionSettings, ComputeSettings, FlushSettings, GcSettings, LogSettings,
+    MaintenanceSettings, MetricsSettings, QuerySettings, RemoteSettings, RetentionSettings,
+    ServerSettings, StorageSettings, TailSettings, WalSettings,
 };
 pub use values::{ConsoleMode, Freshness, KeyDigest, LogFormat, Secret};
 
@@ -51,6 +52,10 @@ pub struct Settings {
     pub bulk: BulkSettings,
     /// Retention of historical states.
     pub retention: RetentionSettings,
+    /// Backups.
+    pub backup: BackupSettings,
+    /// Other buckets.
+    pub remote: RemoteSettings,
     /// Segment merging.
     pub compaction: CompactionSettings,
     /// Garbage collection.

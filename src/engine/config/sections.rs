@@ -156,7 +156,7 @@ impl Default for ComputeSettings {
 pub struct WalSettings {
     /// Policy for skipping the anchor check. Default `auto`: only on stores that report their clock.
     pub freshness: Freshness,
-    /// Format level to write. Default 3, the newest; older servers can read level 2.
+    /// Format level to write. Default 5, the newest; lower it while older servers share the store.
     pub format_level: u16,
 }
 
@@ -164,7 +164,7 @@ impl Default for WalSettings {
     fn default() -> Self {
         Self {
             freshness: Freshness::default(),
-            format_level: 4,
+            format_level: 5,
         }
     }
 }
@@ -259,6 +259,53 @@ impl Default for RetentionSettings {
             history_ms: limits::HISTORY_MS,
         }
     }
+}
+
+/// `[backup]`: the default destination and the schedule of backups.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct BackupSettings {
+    /// URL of the default destination. Default none: the server's own bucket, which guards against mistakes but not its loss.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub url: Option<String>,
+    /// Interval between scheduled backups, seconds; 0 disables. Default 0.
+    pub interval_secs: u64,
+    /// Scheduled backups kept per namespace. Default 7: a week of daily ones.
+    pub keep: usize,
+    /// Prefix of the namespaces that the schedule covers. Default none: all.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub prefix: Option<String>,
+}
+
+impl Default for BackupSettings {
+    fn default() -> Self {
+        Self {
+            url: None,
+            interval_secs: 0,
+            keep: 7,
+            prefix: None,
+        }
+    }
+}
+
+/// `[remote]`: other buckets, for backups and copies.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]
+pub struct RemoteSettings {
+    /// URLs that requests may name, each with everything below it. Default none: the server opens them with its own credentials.
+    pub allowed_urls: Vec<String>,
+    /// The bucket of each `source_region`, as `region=URL`. Default none: every region is the server's own bucket.
+    pub regions: Vec<String>,
+    /// Endpoint of these buckets. Default none: if the access key is unset too, a bucket of the same provider uses `[storage]`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub endpoint: Option<String>,
+    /// Region of these buckets. Default none, as above.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub region: Option<String>,
+    /// Access key id. Default none, as above.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub access_key_id: Option<String>,
+    /// Secret access key, never printed. Default none, as above.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub secret_access_key: Option<Secret>,
 }
 
 /// `[compaction]`: merging segments and purging dead rows.

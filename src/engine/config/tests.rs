@@ -67,6 +67,12 @@ fn table_of_keys_holds_every_field() {
     settings.storage.region = Some("r".to_owned());
     settings.storage.access_key_id = Some("a".to_owned());
     settings.storage.secret_access_key = Some(Secret::new("s"));
+    settings.backup.url = Some("u".to_owned());
+    settings.backup.prefix = Some("p".to_owned());
+    settings.remote.endpoint = Some("e".to_owned());
+    settings.remote.region = Some("r".to_owned());
+    settings.remote.access_key_id = Some("a".to_owned());
+    settings.remote.secret_access_key = Some(Secret::new("s"));
     let json = serde_json::to_value(&settings).expect("settings serialise");
     let sections = json.as_object().expect("sections");
     let mut fields: Vec<String> = sections
@@ -325,7 +331,11 @@ fn rules_between_keys_are_checked() {
             "not encrypted",
         ),
         ("[storage]\nendpoint = \"127.0.0.1:9000\"", "is not a URL"),
-        ("[wal]\nformat_level = 5", "found 5"),
+        ("[wal]\nformat_level = 6", "found 6"),
+        ("[backup]\nkeep = 0", "backup.keep"),
+        ("[remote]\nregions = [\"eu\"]", "expected `region=URL`"),
+        ("[remote]\nallowed_urls = [\"\"]", "empty entry"),
+        ("[remote]\naccess_key_id = \"a\"", "both or neither"),
         ("[tail]\nslow_bytes = 268435457", "above `tail.max_bytes`"),
         ("[tail]\nnode_bytes = 1", "too small for one full tail"),
         ("[cache]\nmemory_bytes = 1", "0 or at least 16777216"),

@@ -1,8 +1,8 @@
 //! Cross-key validation. Reports all violations at once.
 
 use super::{
-    AuthSettings, CacheSettings, CompactionSettings, ServerSettings, Settings, StorageSettings,
-    TailSettings,
+    AuthSettings, CacheSettings, CompactionSettings, RemoteSettings, ServerSettings, Settings,
+    StorageSettings, TailSettings,
 };
 use crate::types::limits;
 
@@ -17,9 +17,9 @@ pub fn violations(settings: &Settings) -> Vec<String> {
     check_digests(&settings.auth, &mut found);
     check_bodies(&settings.server, &mut found);
     check_storage(&settings.storage, &mut found);
-    if !matches!(settings.wal.format_level, 2..=4) {
+    if !matches!(settings.wal.format_level, 2..=5) {
         found.push(format!(
-            "`wal.format_level` is unknown: expected 2, 3 or 4, found {}",
+            "`wal.format_level` is unknown: expected 2 to 5, found {}",
             settings.wal.format_level
         ));
     }
@@ -27,6 +27,7 @@ pub fn violations(settings: &Settings) -> Vec<String> {
     check_compaction(&settings.compaction, &mut found);
     check_pace(&settings.compaction, &mut found);
     check_cache(&settings.cache, &mut found);
+    check_remote(&settings.remote, &mut found);
     let compute = &settings.compute;
     for (key, threads) in [
         ("compute.threads", compute.threads),
@@ -61,6 +62,7 @@ fn check_positive(settings: &Settings, found: &mut Vec<String>) {
         ("flush.bytes", settings.flush.bytes),
         ("bulk.memory_bytes", settings.bulk.memory_bytes),
         ("flush.age_ms", settings.flush.age_ms),
+        ("backup.keep", settings.backup.keep as u64),
         ("flush.claim_patience_ms", settings.flush.claim_patience_ms),
         ("background.interval_ms", settings.background.interval_ms),
         (
@@ -73,6 +75,30 @@ fn check_positive(settings: &Settings, found: &mut Vec<String>) {
         if value == 0 {
             found.push(format!("`{name}` is 0: expected at least 1"));
         }
+    }
+}
+
+fn check_remote(remote: &RemoteSettings, found: &mut Vec<String>) {
+    let is_pair = |entry: &&String| {
+        entry
+            .split_once('=')
+            .is_some_and(|(region, url)| !region.is_empty() && !url.is_empty())
+    };
+    for entry in remote.regions.iter().filter(|entry| !is_pair(entry)) {
+        found.push(format!(
+            "`remote.regions`: expected `region=URL`, found `{entry}`"
+        ));
+    }
+    if remote.allowed_urls.iter().any(|url| url.trim().is_empty()) {
+        found.push(
+            "`remote.allowed_urls` has an empty entry: expected a URL, a path or `*`".to_owned(),
+        );
+    }
+    if remote.access_key_id.is_some() != remote.secret_access_key.is_some() {
+        found.push(
+            "`remote.access_key_id` and `remote.secret_access_key`: expected both or neither"
+                .to_owned(),
+        );
     }
 }
 

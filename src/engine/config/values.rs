@@ -238,6 +238,27 @@ impl Value for Option<Secret> {
     }
 }
 
+impl Value for Vec<String> {
+    const EXPECTED: &'static str = "a list of texts";
+    fn read(given: &RawValue) -> Option<Self> {
+        match given {
+            RawValue::List(items) => Some(items.clone()),
+            RawValue::Untyped(words) => Some(
+                words
+                    .split(',')
+                    .map(str::trim)
+                    .filter(|word| !word.is_empty())
+                    .map(str::to_owned)
+                    .collect(),
+            ),
+            RawValue::Text(_)
+            | RawValue::Integer { .. }
+            | RawValue::Boolean(_)
+            | RawValue::Other(_) => None,
+        }
+    }
+}
+
 /// Not shown in errors: a key pasted in place of its digest must not reach a log.
 impl Value for Vec<KeyDigest> {
     const EXPECTED: &'static str =

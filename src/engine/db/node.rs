@@ -3,10 +3,12 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use super::parts::Parts;
+use super::parts::{Parts, remote_options};
 use crate::background::{Background, BackgroundOptions};
 use crate::config::{CompactionSettings, Freshness, GcSettings, Settings};
-use crate::engine::{Compaction, Engine, EngineOptions, GarbageCollection, World, WriteLimits};
+use crate::engine::{
+    BackupOptions, Compaction, Engine, EngineOptions, GarbageCollection, World, WriteLimits,
+};
 use crate::error::Result;
 use crate::lsm::{Policy, Rotation};
 use crate::runtime::ComputePool;
@@ -204,5 +206,12 @@ fn engine_options(settings: &Settings) -> EngineOptions {
         query_bytes: settings.query.memory_bytes_of(memory_bytes()),
         write_limits: WriteLimits::default(),
         per_namespace_metrics: settings.metrics.per_namespace,
+        backup: BackupOptions {
+            url: settings.backup.url.clone(),
+            interval_ms: settings.backup.interval_secs.saturating_mul(1_000),
+            keep: settings.backup.keep,
+            prefix: settings.backup.prefix.clone().unwrap_or_default(),
+        },
+        remote: remote_options(settings),
     }
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::preflight;
 use crate::config::{AUTO, Secret, Settings};
+use crate::engine::RemoteOptions;
 use crate::error::Result;
 use crate::runtime::{OsEntropy, SystemClock};
 use crate::store::hedge::HedgeLayer;
@@ -73,6 +74,40 @@ impl Parts {
             entropy,
             metrics,
         })
+    }
+}
+
+/// The settings for other buckets. The endpoint and keys of `[storage]` apply only together, and only to its own provider.
+pub(super) fn remote_options(settings: &Settings) -> RemoteOptions {
+    let (remote, own) = (&settings.remote, options(settings));
+    let other_provider = StoreOptions {
+        endpoint: remote.endpoint.clone(),
+        region: remote.region.clone(),
+        access_key_id: remote.access_key_id.clone(),
+        secret_access_key: remote
+            .secret_access_key
+            .as_ref()
+            .map(Secret::expose)
+            .map(str::to_owned),
+        ..own.clone()
+    };
+    let regions = remote
+        .regions
+        .iter()
+        .filter_map(|entry| entry.split_once('='));
+    RemoteOptions {
+        allowed_urls: remote.allowed_urls.clone(),
+        regions: regions
+            .map(|(region, url)| (region.to_owned(), url.to_owned()))
+            .collect(),
+        same_provider: match (&remote.endpoint, &remote.access_key_id) {
+            (None, None) => StoreOptions {
+                region: remote.region.clone().or(own.region),
+                ..own
+            },
+            _ => other_provider.clone(),
+        },
+        other_provider,
     }
 }
 

@@ -3,12 +3,14 @@
 //! Owns: admission, retries and metrics around each call. Must not know: HTTP, JSON, status codes. Read `requests.rs` first.
 
 mod admin;
+mod backups;
 mod bulk;
 pub mod describe;
 mod expiry;
 mod finder;
 pub mod fsck;
 mod health;
+mod history;
 mod lifecycle;
 mod operations;
 mod requests;
@@ -32,14 +34,23 @@ use crate::write;
 
 pub use self::bulk::BulkLoad;
 pub use self::finder::{AttendOutcome, OpenTail, UnflushedTail};
-pub use self::operations::{Operation, OperationOutcome};
+pub use self::operations::{Operation, OperationOutcome, Report};
 pub use crate::catalog::ReapReport;
+pub use crate::format::backup::Backup;
+pub use crate::history::backup::BackupReport;
+pub use crate::history::{
+    Commits, CopyReport, Location, Merge, MergeReport, OnConflict, Undo, UndoReport, Version,
+    Versions,
+};
+pub use crate::lsm::Snapshot;
 pub use crate::maintain::{CompactionReport, FlushOutcome, GcReport};
 pub use crate::namespace::{
-    Compaction, DirtyNote, EngineOptions, GarbageCollection, IdempotencyKey, RecentMerges,
-    WarmProgress, World, WriteLimits,
+    BackupOptions, Compaction, DirtyNote, EngineOptions, GarbageCollection, IdempotencyKey,
+    RecentMerges, RemoteOptions, WarmProgress, World, WriteLimits,
 };
 pub use crate::read::{Estimate, StoreCost};
+pub use crate::rows::Fields;
+pub use crate::rows::raw::datetime as parse_datetime;
 pub use crate::write::bind;
 
 /// The engine of one node. Cheap to clone.

@@ -6,14 +6,17 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
+use futures::{FutureExt, TryFutureExt};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::{Engine, expiry};
 use crate::error::{Code, Error, ErrorKind, Result};
+use crate::history::backup::BackupReport;
+use crate::history::{CopyReport, MergeReport, UndoReport};
 use crate::maintain::CompactionReport;
+use crate::telemetry::Span;
 use crate::types::{NamespaceName, Timestamp};
 
 /// Operations tracked per node. Beyond this, the oldest finished ones are evicted.
@@ -25,14 +28,33 @@ pub struct OperationOutcome {
     /// End time, by this node's clock.
     pub at: Timestamp,
     /// The result. Errors: those of the work; `OutcomeUnknown` if it did not finish.
-    pub outcome: Result<CompactionReport>,
+    pub outcome: Result<Report>,
 }
 
-/// A manually requested merge.
+/// The result of an operation.
+#[derive(Debug, Clone)]
+pub enum Report {
+    /// A compaction.
+    Compaction(CompactionReport),
+    /// A copy.
+    Copy(CopyReport),
+    /// A restore.
+    Restore(CopyReport),
+    /// A backup, or the check of one, which copies nothing.
+    Backup(BackupReport),
+    /// A merge of a branch.
+    Merge(MergeReport),
+    /// An undo.
+    Undo(UndoReport),
+}
+
+/// Work that may outlast its request.
 #[derive(Debug)]
 pub struct Operation {
     id: u128,
     namespace: NamespaceName,
+    /// Whether it is a compaction.
+    pub is_compaction: bool,
     /// Start time, by this node's clock.
     pub began_at: Timestamp,
     ended: Shared<BoxFuture<'static, Arc<OperationOutcome>>>,
@@ -69,6 +91,7 @@ impl Operations {
         namespace: &NamespaceName,
         id: u128,
         began_at: Timestamp,
+        is_compaction: bool,
     ) -> Result<(Arc<Operation>, OutcomeSender)> {
         let mut known = self.0.lock();
         if known.len() >= REMEMBERED_MAX {
@@ -91,6 +114,7 @@ impl Operations {
         let operation = Arc::new(Operation {
             id,
             namespace: namespace.clone(),
+            is_compaction,
             began_at,
             ended: ended.boxed().shared(),
         });
@@ -117,7 +141,10 @@ impl Engine {
     pub async fn compact(&self, name: &NamespaceName, if_needed: bool) -> Result<CompactionReport> {
         let operation = self.begin_compaction(name, if_needed).await?;
         match &operation.ended().await.outcome {
-            Ok(compacted) => Ok(compacted.clone()),
+            Ok(Report::Compaction(compacted)) => Ok(compacted.clone()),
+            Ok(other) => Err(Error::internal(format!(
+                "a compaction ended with {other:?}"
+            ))),
             Err(error) => Err(error.duplicate()),
         }
     }
@@ -129,12 +156,36 @@ impl Engine {
         if_needed: bool,
     ) -> Result<Arc<Operation>> {
         let namespace = self.catalog.require(name).await?;
+        let work = async move {
+            namespace
+                .shared
+                .inspect_damage(expiry::purge_and_compact(&namespace, if_needed).await)
+        };
+        self.spawn_operation(name, true, work.map_ok(Report::Compaction).boxed())
+    }
+
+    /// Starts other work on a namespace as an operation. Errors: `Unavailable` if too many are running.
+    pub fn begin(
+        &self,
+        name: &NamespaceName,
+        work: BoxFuture<'static, Result<Report>>,
+    ) -> Result<Arc<Operation>> {
+        self.spawn_operation(name, false, Span::current().scope(work).boxed())
+    }
+
+    fn spawn_operation(
+        &self,
+        name: &NamespaceName,
+        is_compaction: bool,
+        work: BoxFuture<'static, Result<Report>>,
+    ) -> Result<Arc<Operation>> {
         let shared = Arc::clone(&self.shared);
         let id = shared.entropy.next_u128();
-        let (operation, sender) = self.operations.begin(name, id, shared.clock.now())?;
+        let (operation, sender) =
+            self.operations
+                .begin(name, id, shared.clock.now(), is_compaction)?;
         self.shared.tasks.spawn(async move {
-            let outcome =
-                shared.inspect_damage(expiry::purge_and_compact(&namespace, if_needed).await);
+            let outcome = work.await;
             let at = shared.clock.now();
             // The receiver may have been dropped.
             let _ = sender.send(OperationOutcome { at, outcome });
@@ -163,7 +214,7 @@ mod tests {
     }
 
     fn begin(operations: &Operations, id: u128) -> Result<(Arc<Operation>, OutcomeSender)> {
-        operations.begin(&name("books"), id, Timestamp(5))
+        operations.begin(&name("books"), id, Timestamp(5), true)
     }
 
     #[tokio::test]

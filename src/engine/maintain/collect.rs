@@ -1,12 +1,13 @@
 //! Garbage collection of segment files and bitmaps that no state references.
 //!
-//! Liveness does not depend on clocks. If a state does not reference an object whose claim has ended, no later state does:
-//! only commits add references, and only to their own claim's objects or to live ones. Such an object matters only to
-//! historical states, so it is kept while any manifest references it. A stalled node may still write a manifest of an old
+//! Liveness does not depend on clocks. If neither a state nor its snapshots reference an object whose claim has ended, no
+//! later state does: only commits add references, and only to their own claim's objects, to live ones or to a snapshot's. Such an
+//! object is kept while any manifest or any branch's pin references it. A stalled node may still write a manifest of an old
 //! state, so the newest state's manifest is written before anything is deleted, which keeps the late one from being the
-//! newest. Passes are idempotent and may run concurrently on any node.
+//! newest. A branch treats the objects of its source alike, but releases them from its pin instead of deleting them. Passes are
+//! idempotent and may run concurrently on any node.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -15,17 +16,17 @@ use futures::stream::{self, StreamExt, TryStreamExt};
 
 use super::claims::abort_claim;
 use super::commit::append_plain;
+use super::holders::{borrowed, exclude_snapshots, release_merge_base};
 use super::job::spawn_job;
-use super::manifests::{list_manifests, load_manifest, put_manifest};
+use super::manifests::{create_manifest, list_manifests, load_manifest, put_manifest};
 use super::truncate::{clean_rest, truncate_log};
-use crate::error::{Code, Error, Fact, Result};
+use crate::error::{Code, Error, Result};
 use crate::format::path;
 use crate::format::references::{Reachability, References};
-use crate::lsm::state::Lifecycle;
 use crate::lsm::truncate::{self, MANIFESTS_KEPT};
 use crate::lsm::{Entry, State};
-use crate::manifest::{self, WriteStatus};
-use crate::namespace::{Namespace, not_found};
+use crate::manifest::{self, pins};
+use crate::namespace::Namespace;
 use crate::runtime::{FailPoint, failpoint};
 use crate::types::{ObjectRef, Timestamp, WalSeq};
 
@@ -47,6 +48,10 @@ pub struct GcReport {
     pub bytes: u64,
     /// Objects kept for historical states or active claims.
     pub kept: u64,
+    /// Objects kept for snapshots and branches.
+    pub held: u64,
+    /// Objects of its source that a branch no longer needs; the source's next pass deletes them.
+    pub released: u64,
     /// Keys of the objects counted in `objects`.
     pub keys: Vec<String>,
 }
@@ -128,19 +133,25 @@ async fn collect_step(namespace: &Arc<Namespace>) -> bool {
 /// `Unavailable`; `Corrupted` naming an unreadable manifest, whose references are unknown. Cancel safe: live objects
 /// are never deleted.
 pub(crate) async fn collect(namespace: &Arc<Namespace>, dry_run: bool) -> Result<GcReport> {
-    let state = Arc::clone(&namespace.current_view().await?.state);
-    if state.life != Lifecycle::Live {
-        return Err(not_found(&namespace.name));
+    let mut state = Arc::clone(&namespace.live_view().await?.state);
+    if !dry_run && state.parent.is_some() {
+        release_merge_base(namespace, &state).await?;
+        state = Arc::clone(&namespace.view().state);
     }
+    let (bucket, id) = (&*namespace.shared.bucket, namespace.id());
+    let mut pin = borrowed(namespace, &state).await?;
     let GcCandidates {
         mut orphans,
         pending,
-    } = unreferenced(namespace, &state).await?;
+    } = unreferenced(namespace, &state, &pin).await?;
     let mut kept: u64 = pending.values().map(|(_, objects)| objects).sum();
     if !dry_run {
         clean_rest(namespace, &state).await?;
         abort_expired_claims(namespace, &state, &pending).await?;
     }
+    let n_unreferenced = orphans.len();
+    exclude_snapshots(namespace, &state, &mut orphans).await?;
+    let mut held = (n_unreferenced - orphans.len()) as u64;
     if !orphans.is_empty() {
         let before = orphans.len();
         let named_by = match dry_run {
@@ -153,15 +164,23 @@ pub(crate) async fn collect(namespace: &Arc<Namespace>, dry_run: bool) -> Result
         exclude_referenced(namespace, named_by, &mut orphans).await?;
         kept += (before - orphans.len()) as u64;
     }
+    held += pins::exclude(bucket, id, &mut orphans).await?.len() as u64;
+    let n_borrowed = pin.len();
+    orphans.retain(|key, _| !pin.remove(key));
     let collected = GcReport {
         objects: orphans.len() as u64,
         bytes: orphans.values().sum(),
         kept,
+        held,
+        released: (n_borrowed - pin.len()) as u64,
         keys: orphans.into_keys().collect(),
     };
     if !dry_run {
-        if !collected.keys.is_empty() {
+        if collected.objects + collected.released > 0 {
             ensure_manifest(namespace, &state).await?;
+        }
+        if let Some(parent) = state.parent.as_ref().filter(|_| collected.released > 0) {
+            pins::shrink(bucket, parent.namespace, id, pin).await?;
         }
         delete_all(namespace, &collected.keys).await?;
         let metrics = &namespace.shared.metrics.gc;
@@ -172,11 +191,17 @@ pub(crate) async fn collect(namespace: &Arc<Namespace>, dry_run: bool) -> Result
     Ok(collected)
 }
 
-/// Lists the objects that `state` does not reference. `state` must be the newest at the time of the call.
-async fn unreferenced(namespace: &Namespace, state: &State) -> Result<GcCandidates> {
+/// Lists the own and the `borrowed` objects that `state` does not reference. `state` must have been read before the call.
+async fn unreferenced(
+    namespace: &Namespace,
+    state: &State,
+    borrowed: &BTreeSet<String>,
+) -> Result<GcCandidates> {
     let mut references = References::default();
     references.add_state("the newest state", state)?;
     let mut found = GcCandidates::default();
+    let unused = borrowed.iter().filter(|key| !references.contains(key));
+    found.orphans.extend(unused.map(|key| (key.clone(), 0)));
     for prefix in [
         path::segment_prefix(namespace.id()),
         path::deletions_prefix(namespace.id()),
@@ -293,18 +318,14 @@ async fn ensure_manifest(namespace: &Namespace, state: &State) -> Result<()> {
     if newest >= Some(state.seq) {
         return Ok(());
     }
-    let bucket = &*namespace.shared.bucket;
-    match manifest::write(bucket, namespace.id(), &namespace.name, state).await? {
-        WriteStatus::Done => Ok(()),
-        WriteStatus::Diverged => {
-            namespace.shared.metrics.wal.divergence_alarms_total.inc();
-            let key = path::manifest(namespace.id(), state.seq);
-            Err(Error::corrupted(format!(
-                "object `{key}` does not match the state replayed from the log"
-            ))
-            .with_fact(Fact::Object(key)))
-        }
-    }
+    create_manifest(&namespace.shared, namespace.id(), state).await?;
+    manifest::put_copies(
+        &*namespace.shared.bucket,
+        namespace.id(),
+        &namespace.name,
+        state,
+    )
+    .await
 }
 
 /// Returns the existing manifests that `renew_manifests` would keep.
@@ -324,8 +345,7 @@ async fn manifests_kept(namespace: &Namespace, state: &State) -> Result<Vec<(Wal
         .map(|n| (WalSeq(state.seq.0 + n), now));
     let all: Vec<_> = new.chain(listed.iter().copied()).collect();
     let retained = truncate::retained(&all, now, history_ms);
-    let pinned = |seq: &WalSeq| state.pins.values().any(|pin| pin.at == *seq);
-    listed.retain(|(seq, _)| retained.contains(seq) || pinned(seq));
+    listed.retain(|(seq, _)| retained.contains(seq) || state.is_pinned(*seq));
     Ok(listed)
 }
 

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Error, ErrorKind, Fact, Result};
 use crate::format::path;
 use crate::lsm::{State, truncate};
 use crate::manifest::{self, WriteStatus};
-use crate::namespace::Namespace;
+use crate::namespace::{Namespace, NodeState};
 use crate::store::ListEntry;
-use crate::types::{Timestamp, WalSeq};
+use crate::types::{NamespaceId, Timestamp, WalSeq};
 
 /// Writes a manifest. Failures are only logged, since the log is authoritative.
 pub(crate) async fn put_manifest(namespace: &Namespace, state: &State) {
@@ -24,6 +24,25 @@ pub(crate) async fn put_manifest(namespace: &Namespace, state: &State) {
         Ok(WriteStatus::Diverged) => namespace.shared.metrics.wal.divergence_alarms_total.inc(),
         Err(error) => {
             tracing::warn!(namespace = %namespace.name, error = %error.chain(), "manifest was not written");
+        }
+    }
+}
+
+/// Writes a manifest that something will depend on, without its copies. Errors: `Unavailable`, `OutcomeUnknown`; `Corrupted`.
+pub(crate) async fn create_manifest(
+    shared: &NodeState,
+    id: NamespaceId,
+    state: &State,
+) -> Result<()> {
+    match manifest::create(&*shared.bucket, id, state).await? {
+        WriteStatus::Done => Ok(()),
+        WriteStatus::Diverged => {
+            shared.metrics.wal.divergence_alarms_total.inc();
+            let key = path::manifest(id, state.seq);
+            Err(Error::corrupted(format!(
+                "object `{key}` does not match the state replayed from the log"
+            ))
+            .with_fact(Fact::Object(key)))
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Maintenance of a namespace: flushes, merges, index builds, log truncation and garbage collection.
+//! Maintenance of a namespace: flushes, merges, index builds, snapshots, log truncation and garbage collection.
 //!
 //! Owns: when background work starts, its claims and its commits. Must not know: names, queries, write requests.
 //! Read `after_commit` first, then `flush.rs` and `claims.rs`.
@@ -9,9 +9,11 @@ mod collect;
 mod commit;
 mod compact;
 mod flush;
+mod holders;
 mod index_build;
 mod job;
 mod manifests;
+mod snapshot;
 mod suspects;
 mod truncate;
 mod upload;
@@ -34,10 +36,14 @@ pub use self::flush::FlushOutcome;
 pub(crate) use self::flush::{
     flush, flush_and_hold, flush_for_a_watcher, flush_soon, flush_unless_running,
 };
-pub(crate) use self::manifests::put_manifest;
+pub(crate) use self::manifests::{create_manifest, put_manifest};
+pub(crate) use self::snapshot::{
+    change_snapshots, check_writable, checkpoint, create_snapshot, delete_snapshot, restore,
+    unsettled,
+};
 pub(crate) use self::suspects::{consider_repair, rebuild_if_corrupt};
 pub(crate) use self::truncate::{clean_log, clean_rest, delete_blocks_below, log_grace_ms};
-pub(crate) use self::upload::{place_deletions, upload_segment};
+pub(crate) use self::upload::{place_deletions, seal_tail, segment_of, upload_segment};
 #[cfg(test)]
 pub(crate) use self::{commit::commit_claimed, manifests::list_manifests};
 

@@ -14,10 +14,10 @@ use crate::lsm::{BitmapLocation, DeletionUpdate, Deletions, Segment, SegmentId};
 use crate::namespace::{Namespace, SegmentDeletes, View};
 use crate::runtime::{FailPoint, failpoint};
 use crate::store::{Ownership, create_once};
-use crate::types::{ObjectRef, WalSeq};
+use crate::types::{NamespaceId, ObjectRef, WalSeq};
 
 /// Seals the rows of a view's tail. Returns `None` if it has no live rows.
-pub(super) async fn seal_tail(
+pub(crate) async fn seal_tail(
     namespace: &Namespace,
     view: &Arc<View>,
 ) -> Result<Option<SealedSegment>> {
@@ -43,42 +43,50 @@ pub(crate) async fn upload_segment(
     sealed: SealedSegment,
     point: FailPoint,
 ) -> Result<Segment> {
-    let parquet = path::segment_parquet(namespace.id(), claim, n);
-    let index = path::segment_index(namespace.id(), claim, n);
-    let reference = |path: &str, file: &Bytes, hash| ObjectRef {
-        path: path.to_owned(),
-        bytes: file.len() as u64,
-        hash,
-    };
-    let references = (
-        reference(&parquet, &sealed.parquet, sealed.hashes[0]),
-        reference(&index, &sealed.index, sealed.hashes[1]),
-    );
-    let documents = put_new(namespace, &parquet, sealed.parquet);
+    let segment = segment_of(namespace.id(), SegmentId { claim, n }, &sealed);
+    let documents = put_new(namespace, &segment.parquet.path, sealed.parquet);
     let derived = async {
         let uploading = failpoint::reach(point);
         if uploading.before().await.is_some() {
             return Err(Error::unavailable("failpoint of an upload"));
         }
-        put_new(namespace, &index, sealed.index).await?;
+        put_new(namespace, &segment.index.path, sealed.index).await?;
         match uploading.after().await {
             Some(_) => Err(Error::outcome_unknown("failpoint of an upload")),
             None => Ok(()),
         }
     };
     future::try_join(documents, derived).await?;
-    Ok(Segment {
-        id: SegmentId { claim, n },
-        parquet: references.0,
-        index: references.1,
+    Ok(segment)
+}
+
+/// Describes a sealed segment under the keys that `id` gives it.
+pub(crate) fn segment_of(namespace: NamespaceId, id: SegmentId, sealed: &SealedSegment) -> Segment {
+    let reference = |path, file: &Bytes, hash| ObjectRef {
+        path,
+        bytes: file.len() as u64,
+        hash,
+    };
+    Segment {
+        id,
+        parquet: reference(
+            path::segment_parquet(namespace, id.claim, id.n),
+            &sealed.parquet,
+            sealed.hashes[0],
+        ),
+        index: reference(
+            path::segment_index(namespace, id.claim, id.n),
+            &sealed.index,
+            sealed.hashes[1],
+        ),
         footer: sealed.footer,
         rows: sealed.rows,
         logical_bytes: sealed.logical_bytes,
-        stats: sealed.stats,
-        unindexed: sealed.unindexed,
-        texts: Some(sealed.texts),
+        stats: sealed.stats.clone(),
+        unindexed: sealed.unindexed.clone(),
+        texts: Some(sealed.texts.clone()),
         deletions: Deletions::default(),
-    })
+    }
 }
 
 pub(crate) async fn place_deletions(

@@ -4,7 +4,8 @@
 //! Must not know: rows, requests. Read `load.rs` first.
 
 mod load;
+pub mod pins;
 mod write;
 
 pub use load::{LoadOptions, LoadOutcome, Origin, load_at, load_newest};
-pub use write::{WriteStatus, write};
+pub use write::{WriteStatus, create, put_copies, write};

@@ -29,13 +29,22 @@ pub async fn write(
     name: &NamespaceName,
     state: &State,
 ) -> Result<WriteStatus> {
+    let status = create(bucket, id, state).await?;
+    if status == WriteStatus::Done {
+        put_copies(bucket, id, name, state).await?;
+    }
+    Ok(status)
+}
+
+/// Writes only the manifest of `state`. Errors: as [`write()`].
+pub async fn create(bucket: &dyn Bucket, id: NamespaceId, state: &State) -> Result<WriteStatus> {
     let bytes = Bytes::from(codec::encode(state));
     let key = path::manifest(id, state.seq);
     let creating = failpoint::reach(FailPoint::C1);
     if creating.before().await.is_some() {
         return Err(Error::unavailable("failpoint c1"));
     }
-    let resolved = create_once(bucket, &key, bytes.clone()).await?;
+    let resolved = create_once(bucket, &key, bytes).await?;
     if creating.after().await.is_some() {
         return Err(Error::outcome_unknown("failpoint c1"));
     }
@@ -43,6 +52,17 @@ pub async fn write(
         tracing::error!(object_key = %key, "stored manifest diverges from the local state");
         return Ok(WriteStatus::Diverged);
     }
+    Ok(WriteStatus::Done)
+}
+
+/// Writes the advisory copies of a manifest. Errors: `Unavailable`.
+pub async fn put_copies(
+    bucket: &dyn Bucket,
+    id: NamespaceId,
+    name: &NamespaceName,
+    state: &State,
+) -> Result<()> {
+    let bytes = Bytes::from(codec::encode(state));
     let putting = failpoint::reach(FailPoint::C2);
     if putting.before().await.is_some() {
         return Err(Error::unavailable("failpoint c2"));
@@ -57,5 +77,5 @@ pub async fn write(
     };
     let hint = Bytes::from(record::encode(&hint));
     bucket.put(&path::name_hint(name), hint).await?;
-    Ok(WriteStatus::Done)
+    Ok(())
 }

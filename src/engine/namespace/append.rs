@@ -148,8 +148,10 @@ impl LogGuard<'_> {
         }
         let slot = committed.header.slot;
         let brought_rows = matches!(committed.entry, Entry::Write(_));
-        let changed_segments =
-            matches!(committed.entry, Entry::Flush { .. } | Entry::Compact { .. });
+        let changed_segments = matches!(
+            committed.entry,
+            Entry::Flush { .. } | Entry::Compact { .. } | Entry::Restore { .. }
+        );
         log.adopt(Arc::new(state), &[(committed, applied)])?;
         let view = self.namespace.publish(&log);
         self.namespace.note_dirty(&view);

@@ -15,9 +15,10 @@ use futures::future::{BoxFuture, Shared, WeakShared};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use super::handle::Namespace;
+use super::handle::{Namespace, not_found};
 use super::view::View;
 use crate::error::{Code, Error, ErrorKind, Result};
+use crate::lsm::state::Lifecycle;
 use crate::query::request::Consistency;
 use crate::runtime::defer::after_ready_tasks;
 use crate::store::StoreKind;
@@ -85,6 +86,15 @@ impl Namespace {
         }
         let found = span.scope(round).await;
         found.map_err(|error| error.duplicate())
+    }
+
+    /// Like `current_view`. Errors: also `NotFound` if the namespace was dropped.
+    pub(crate) async fn live_view(self: &Arc<Self>) -> Result<Arc<View>> {
+        let view = self.current_view().await?;
+        match view.state.life {
+            Lifecycle::Live => Ok(view),
+            Lifecycle::Dropped | Lifecycle::Reaped => Err(not_found(&self.name)),
+        }
     }
 
     /// Returns the probe that has not begun yet, creating it if needed.

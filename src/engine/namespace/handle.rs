@@ -168,3 +168,12 @@ pub(crate) fn not_found(name: &NamespaceName) -> Error {
     )
     .with_fact(Fact::Namespace(name.to_string()))
 }
+
+/// The error for a change to a read-only namespace.
+pub(crate) fn read_only() -> Error {
+    Error::new(
+        ErrorKind::InvalidRequest,
+        Code::NamespaceReadOnly,
+        "the namespace is read-only: to allow writes, update its metadata with `\"read_only\": false`",
+    )
+}

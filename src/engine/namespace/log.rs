@@ -24,6 +24,15 @@ pub(crate) struct Log {
 }
 
 impl Log {
+    /// A log without a tail, for reading the segments of a state.
+    pub(crate) fn flushed(state: Arc<State>) -> Self {
+        Self {
+            state,
+            tail: Tail::default(),
+            proof: Proof::default(),
+        }
+    }
+
     /// Applies adopted slots.
     pub(crate) fn adopt(
         &mut self,
@@ -32,9 +41,11 @@ impl Log {
     ) -> Result<()> {
         self.state = state;
         let schema = &self.state.schema;
-        let effective = adopted
-            .iter()
-            .filter(|(_, applied)| *applied == ApplyOutcome::Effective);
+        // Rows before a restore are discarded unread: they may not fit its schema.
+        let reset = self.state.reset_seq();
+        let effective = adopted.iter().filter(|(slot, applied)| {
+            *applied == ApplyOutcome::Effective && slot.header.seq >= reset
+        });
         for (slot, _) in effective {
             match &slot.entry {
                 Entry::Write(_) => self.tail.apply(
@@ -44,6 +55,7 @@ impl Log {
                     schema,
                 )?,
                 Entry::Flush { up_to, .. } => self.tail.forget(*up_to, schema)?,
+                Entry::Restore { .. } => self.tail = Tail::default(),
                 _ => {}
             }
         }

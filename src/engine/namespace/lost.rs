@@ -4,11 +4,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::handle::Namespace;
+use super::past::not_retained;
 use super::view::View;
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::lsm::state::Lifecycle;
 use crate::lsm::{Segment, SegmentId};
 use crate::query::reply::Degradation;
+use crate::types::WalSeq;
 
 /// Maximum times a read restarts on a newer state because an object is missing.
 pub(crate) const RESTARTS_MAX: u32 = 2;
@@ -35,6 +37,20 @@ impl Namespace {
     pub(crate) async fn diagnose_missing(&self, error: Error) -> Result<MissingObject> {
         let newest = self.refresh().await?;
         Ok(classify_missing(error, &newest))
+    }
+
+    /// Explains the failure of a read from position `seq` on: an object that is missing and no longer live was not retained.
+    pub(crate) async fn past_error(&self, error: Error, seq: WalSeq) -> Error {
+        if !is_missing(&error) {
+            return error;
+        }
+        match self.diagnose_missing(error).await {
+            Ok(MissingObject::Replaced(newest)) => {
+                self.with_oldest(not_retained(&self.name, seq, newest.seq), &newest.state)
+                    .await
+            }
+            Ok(MissingObject::Lost(error)) | Err(error) => error,
+        }
     }
 }
 

@@ -31,7 +31,7 @@ pub use self::dirty::DirtyNote;
 pub(crate) use self::dirty::waits_for;
 pub(crate) use self::dropped::{is_purge, purged};
 pub(crate) use self::due::{DueAfterCommit, DueOnRead, ReportDue};
-pub(crate) use self::handle::{Namespace, not_found};
+pub(crate) use self::handle::{Namespace, not_found, read_only};
 pub use self::jobs::RecentMerges;
 pub(crate) use self::jobs::{BackgroundJob, Claims, Flusher, MergeScope, PATIENCE_MS_MAX};
 pub(crate) use self::log::{Log, LogGuard};
@@ -41,8 +41,10 @@ pub(crate) use self::lost::{
 pub(crate) use self::node::{NodeState, RecallFloor, SEGMENTS_AT_ONCE};
 pub use self::node::{WarmProgress, World};
 pub(crate) use self::open::{TailAnchor, TailLoad, load_tail, open_log, open_log_at};
-pub use self::options::{Compaction, EngineOptions, GarbageCollection, WriteLimits};
-pub(crate) use self::past::not_retained;
+pub use self::options::{
+    BackupOptions, Compaction, EngineOptions, GarbageCollection, RemoteOptions, WriteLimits,
+};
+pub(crate) use self::past::{not_retained, snapshot_in};
 pub use self::queue::IdempotencyKey;
 pub(crate) use self::queue::{WriteReply, WriteRequest};
 pub(crate) use self::results::Repetition;

@@ -10,10 +10,10 @@ use super::node::NodeState;
 use crate::error::{Error, Fact, Result};
 use crate::format::{Slot, path};
 use crate::lsm::state::Lifecycle;
-use crate::lsm::{Anchor, ApplyOutcome, Entry, Rotation, State, Tail};
+use crate::lsm::{Anchor, ApplyOutcome, Entry, Rotation, State};
 use crate::manifest::{self, LoadOptions, Origin};
 use crate::types::{SlotName, WalSeq};
-use crate::wal::{AdvanceOutcome, Proof, Wal};
+use crate::wal::{AdvanceOutcome, Wal};
 
 /// Slots read at once.
 const SLOTS_IN_FLIGHT: usize = 16;
@@ -196,11 +196,7 @@ pub(crate) async fn load_tail(wal: &Wal, base: State) -> Result<TailLoad> {
         },
     };
     let state = Arc::new(base);
-    let mut log = Log {
-        state: Arc::clone(&state),
-        tail: Tail::default(),
-        proof: Proof::default(),
-    };
+    let mut log = Log::flushed(Arc::clone(&state));
     if let Err(error) = log.adopt(state, &slots) {
         // Behind a truncation, a void slot may hold rows of another schema.
         return match wal.anchor_holds(oldest).await? {

@@ -1,6 +1,8 @@
 //! Engine options and per-write limits.
 
-use crate::lsm::{Link, Policy, Rotation};
+use crate::error::{Error, Result};
+use crate::lsm::{Link, Policy, Rotation, checkpoint};
+use crate::store::StoreOptions;
 use crate::types::settings::MergeSettings;
 use crate::types::{NamespaceSchema, limits};
 use crate::wal::WalOptions;
@@ -59,9 +61,51 @@ pub struct EngineOptions {
     pub write_limits: WriteLimits,
     /// Whether requests are counted by namespace.
     pub per_namespace_metrics: bool,
+    /// The default destination and the schedule of backups.
+    pub backup: BackupOptions,
+    /// Access to other buckets.
+    pub remote: RemoteOptions,
+}
+
+/// Backup settings.
+#[derive(Debug, Clone, Default)]
+pub struct BackupOptions {
+    /// The default destination; `None` for the engine's own bucket.
+    pub url: Option<String>,
+    /// Interval between scheduled backups, in milliseconds; 0 for never.
+    pub interval_ms: u64,
+    /// Scheduled backups kept per namespace.
+    pub keep: usize,
+    /// The prefix of the namespaces that the schedule covers.
+    pub prefix: String,
+}
+
+/// The other buckets that requests may name.
+#[derive(Debug, Clone, Default)]
+pub struct RemoteOptions {
+    /// The allowed URLs, each with everything below it; `*` allows all.
+    pub allowed_urls: Vec<String>,
+    /// The URL of each `source_region`.
+    pub regions: Vec<(String, String)>,
+    /// Options for buckets of the same provider as the engine's own.
+    pub same_provider: StoreOptions,
+    /// Options for all other buckets.
+    pub other_provider: StoreOptions,
 }
 
 impl EngineOptions {
+    /// Checks that this node may write branches, copies, snapshots and restores.
+    pub(crate) fn check_checkpoints(&self) -> Result<()> {
+        match self.format_level {
+            checkpoint::LEVEL.. => Ok(()),
+            found => Err(Error::invalid(format!(
+                "branches, copies, snapshots and restores need `wal.format_level` {}, found {found}: raise it once all servers on \
+                 this store are upgraded",
+                checkpoint::LEVEL
+            ))),
+        }
+    }
+
     /// Whether the log records the API key of each write.
     pub(crate) fn names_authors(&self) -> bool {
         self.is_linking()
@@ -185,7 +229,7 @@ impl Default for EngineOptions {
     fn default() -> Self {
         Self {
             always_check_anchor: false,
-            format_level: NamespaceSchema::LEVEL,
+            format_level: checkpoint::LEVEL,
             maintenance_ms: limits::MAINTENANCE_SECONDS * 1_000,
             expiry_grace_ms: limits::EXPIRY_GRACE_SECONDS * 1_000,
             tail_slow_bytes: limits::TAIL_BYTES_SLOW,
@@ -209,6 +253,8 @@ impl Default for EngineOptions {
             query_queue_ms: 800,
             write_limits: WriteLimits::default(),
             per_namespace_metrics: false,
+            backup: BackupOptions::default(),
+            remote: RemoteOptions::default(),
         }
     }
 }

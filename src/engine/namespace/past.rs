@@ -1,16 +1,20 @@
-//! Historical states: cached for a while when a response has more pages, and replayed from the log on other nodes.
+//! Historical states: found by position, time or snapshot, replayed from the log, and cached for a while.
 
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 
 use super::handle::Namespace;
+use super::log::Log;
 use super::open::open_log_at;
 use super::view::View;
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
+use crate::format::path;
 use crate::lsm::state::Lifecycle;
-use crate::query::request::AsOf;
-use crate::types::{NamespaceId, NamespaceName, WalSeq};
+use crate::lsm::{Rotation, Snapshot, State};
+use crate::manifest;
+use crate::query::request::{AsOf, Point};
+use crate::types::{NamespaceId, NamespaceName, Timestamp, WalSeq};
 
 /// Time for which an unused state stays cached, milliseconds.
 const KEPT_MS: u64 = 5 * 60 * 1_000;
@@ -79,6 +83,119 @@ impl PastViews {
 }
 
 impl Namespace {
+    /// Returns the view at a point, given a sufficiently fresh `newest`. Errors: as `view_as_of`; `NotFound` for a snapshot.
+    pub(crate) async fn view_of(
+        self: &Arc<Self>,
+        point: &Point,
+        newest: Arc<View>,
+    ) -> Result<Arc<View>> {
+        if newest.state.life != Lifecycle::Live {
+            return Ok(newest);
+        }
+        let as_of = self.position_of(point, &newest).await?;
+        self.view_as_of(as_of, newest).await
+    }
+
+    /// Like `view_of`, but position 0 is the empty namespace, so that all documents count as changed since then.
+    pub(crate) async fn view_since(
+        self: &Arc<Self>,
+        point: &Point,
+        newest: Arc<View>,
+    ) -> Result<Arc<View>> {
+        match self.position_of(point, &newest).await? {
+            AsOf { seq: WalSeq(0), .. } => {
+                let empty = Log::flushed(Arc::new(State::initial(Rotation::default())));
+                Ok(Arc::new(View::of(&empty, None, &self.shared)))
+            }
+            as_of => self.view_as_of(as_of, newest).await,
+        }
+    }
+
+    /// Resolves a point to a log position, 0 for a time before the namespace. Errors: as `view_of`.
+    pub(crate) async fn position_of(
+        self: &Arc<Self>,
+        point: &Point,
+        newest: &View,
+    ) -> Result<AsOf> {
+        let seq = match point {
+            Point::Seq(as_of) => return Ok(*as_of),
+            Point::Snapshot(name) => snapshot_in(&newest.state, &self.name, name)?.seq,
+            Point::Time(time) => self.seq_at(*time, &newest.state).await?,
+        };
+        Ok(AsOf {
+            seq,
+            namespace: None,
+        })
+    }
+
+    async fn seq_at(self: &Arc<Self>, time: Timestamp, newest: &State) -> Result<WalSeq> {
+        if time >= newest.written_at {
+            return Ok(newest.seq);
+        }
+        let found = self
+            .wal
+            .last_slot(newest, |header| header.written_at <= time)
+            .await?;
+        let now = self.current_view().await?;
+        match found {
+            _ if now.state.floor != newest.floor => Err(Error::unavailable(
+                "the log was truncated while it was searched",
+            )
+            .with_retry_after_ms(100)),
+            Some(header) => Ok(header.seq),
+            None if newest.floor == 0 => Ok(WalSeq(0)),
+            None => Err(self
+                .with_oldest(gone(&self.name, time.to_rfc3339(), now.seq), &now.state)
+                .await),
+        }
+    }
+
+    /// The positions of the retained manifests, oldest first: states from the first on can be read. Errors: `Unavailable`.
+    pub(crate) async fn retained_seqs(&self, state: &State) -> Result<Vec<WalSeq>> {
+        let listed = self
+            .shared
+            .bucket
+            .list(&path::manifest_prefix(self.id()), None, None)
+            .await?;
+        let seqs = listed
+            .iter()
+            .rev()
+            .filter_map(|object| path::parse_manifest(self.id(), &object.key).ok());
+        Ok(seqs.filter(|seq| state.retains(*seq)).collect())
+    }
+
+    /// Adds the oldest retained position to an error, if it can be found.
+    pub(crate) async fn with_oldest(&self, error: Error, state: &State) -> Error {
+        match self.retained_seqs(state).await.unwrap_or_default().first() {
+            Some(oldest) => error.with_fact(Fact::OldestSeq(*oldest)),
+            None => error,
+        }
+    }
+
+    /// Loads the state of a snapshot, without its manifest's tail.
+    ///
+    /// Errors: `Gone` if the snapshot was deleted meanwhile; `Corrupted` naming the manifest; `Unavailable`.
+    pub(crate) async fn snapshot_state(self: &Arc<Self>, snapshot: Snapshot) -> Result<State> {
+        if let Some(state) =
+            manifest::load_at(&*self.shared.bucket, self.id(), snapshot.manifest).await?
+        {
+            return Ok(State {
+                seq: snapshot.seq,
+                ..state
+            });
+        }
+        let newest = self.current_view().await?;
+        if newest.state.life != Lifecycle::Live || !newest.state.has_snapshot_of(snapshot.manifest)
+        {
+            return Err(not_retained(&self.name, snapshot.seq, newest.seq));
+        }
+        let key = path::manifest(self.id(), snapshot.manifest);
+        Err(Error::corrupted(format!(
+            "object `{key}` is missing: a snapshot refers to it"
+        ))
+        .with_fact(Fact::Object(key)))
+    }
+
     /// Returns the view of a historical state, given a sufficiently fresh `newest`. A cached view costs no store request.
     ///
     /// Errors: `Gone` with code `state_not_retained` if the log no longer reaches back to the state, or it belongs to a dropped
@@ -108,17 +225,33 @@ impl Namespace {
             return Err(not_reached(seq, newest.seq));
         }
         let now = self.shared.clock.monotonic_ms();
-        if let Some(view) = self.shared.past.get(self.id(), seq, now) {
+        let snapshot = newest
+            .state
+            .snapshots
+            .values()
+            .find(|snapshot| snapshot.seq == seq);
+        // A view that was replayed to a snapshot's position may use older segments, which the snapshot does not hold.
+        let is_held = |view: &Arc<View>| {
+            snapshot.is_none_or(|snapshot| view.state.slot_of(snapshot.manifest).is_some())
+        };
+        if let Some(view) = self.shared.past.get(self.id(), seq, now).filter(is_held) {
             return Ok(view);
         }
-        let gone = || not_retained(&self.name, seq, newest.seq);
-        let past = open_log_at(&self.shared, &self.wal, seq).await?;
-        let past = past.ok_or_else(gone)?;
-        if past.from_start && self.current_view().await?.state.floor > 0 {
-            return Err(gone());
-        }
+        let log = match snapshot {
+            Some(snapshot) => Log::flushed(Arc::new(self.snapshot_state(*snapshot).await?)),
+            None => match open_log_at(&self.shared, &self.wal, seq).await? {
+                Some(past) if !past.from_start || self.current_view().await?.state.floor == 0 => {
+                    past.log
+                }
+                _ => {
+                    return Err(self
+                        .with_oldest(not_retained(&self.name, seq, newest.seq), &newest.state)
+                        .await);
+                }
+            },
+        };
         self.shared.metrics.query.past_states_total.inc();
-        let view = Arc::new(View::of(&past.log, Some(&newest), &self.shared));
+        let view = Arc::new(View::of(&log, Some(&newest), &self.shared));
         self.keep_past(&view);
         Ok(view)
     }
@@ -130,14 +263,29 @@ impl Namespace {
     }
 }
 
+/// Looks up a snapshot. Errors: `NotFound`.
+pub(crate) fn snapshot_in(
+    state: &State,
+    namespace: &NamespaceName,
+    name: &str,
+) -> Result<Snapshot> {
+    state.snapshots.get(name).copied().ok_or_else(|| {
+        let message = format!("namespace `{namespace}` has no snapshot `{name}`");
+        Error::new(ErrorKind::NotFound, Code::SnapshotNotFound, message)
+    })
+}
+
 /// The error for a state that is no longer retained.
 pub(crate) fn not_retained(name: &NamespaceName, seq: WalSeq, newest: WalSeq) -> Error {
+    gone(name, seq, newest).with_fact(Fact::Seq(seq))
+}
+
+fn gone(name: &NamespaceName, at: impl std::fmt::Display, newest: WalSeq) -> Error {
     Error::new(
         ErrorKind::Gone,
         Code::StateNotRetained,
-        format!("the state of namespace `{name}` at {seq} is no longer retained: restart from the newest state, at {newest}"),
+        format!("the state of namespace `{name}` at {at} is no longer retained: restart from the newest state, at {newest}"),
     )
-    .with_fact(Fact::Seq(seq))
     .with_fact(Fact::NewestSeq(newest))
 }
 

@@ -71,6 +71,17 @@ impl View {
         }
     }
 
+    /// The first entry that changed a document and is not flushed yet.
+    pub(crate) fn first_unflushed(&self) -> Option<WalSeq> {
+        self.unflushed().first().copied()
+    }
+
+    /// The entries that changed documents and are not flushed yet, ascending.
+    pub(crate) fn unflushed(&self) -> Vec<WalSeq> {
+        let touched = self.tail.touched.between(self.state.flushed_seq, self.seq);
+        touched.iter().map(|(seq, _)| *seq).collect()
+    }
+
     /// Whether a segment lacks an index that the schema requires.
     pub(crate) fn lacks_index(&self) -> bool {
         *self

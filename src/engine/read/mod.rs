@@ -3,13 +3,16 @@
 //! Owns: searching the tail and segments together, and the coverage a response reports. Must not know: HTTP, how commits work.
 //! Read `QueryRunner` first, then `execute.rs`, `scan.rs`, `tail.rs`, `segment.rs`, `merge.rs`, `fetch.rs`. `text.rs` and `by_text.rs` handle
 //! text scores, `totals.rs` aggregates, `matching.rs` writes by filter, `explain_plan.rs` plan descriptions, `recall.rs` recall
-//! measurement, `typos.rs` spelling, `estimate/` predicted costs.
+//! measurement, `typos.rs` spelling, `estimate/` predicted costs, `changes.rs` and `diff.rs` differences between states.
 //!
 //! Rare branches are boxed: a future is as large as its largest branch, and every query moves it several times.
 
 mod by_text;
+mod changes;
 mod choose;
 mod count;
+mod diff;
+mod documents;
 mod estimate;
 mod exact;
 mod execute;
@@ -61,8 +64,11 @@ use crate::query::reply::{Coverage, QueryResponse};
 use crate::query::request::QueryRequest;
 use crate::store::StoreKind;
 use crate::telemetry::Span;
+use crate::types::system::Cutoffs;
 
 pub(crate) use self::count::{RowCounts, count_rows};
+pub(crate) use self::diff::{Diff, Difference};
+pub(crate) use self::documents::{Documents, document_bytes, documents_in, ids_at_once};
 pub(crate) use self::estimate::estimate;
 pub use self::estimate::{Estimate, StoreCost};
 pub(crate) use self::fetch::stored_documents;
@@ -108,8 +114,11 @@ impl QueryRunner<'_> {
         namespace.touch();
         view.note_read();
         report(namespace, DueOnRead::Upkeep(&view));
-        if let Some(as_of) = request.as_of {
-            view = Box::pin(namespace.view_as_of(as_of, view)).await?;
+        if request.since.is_some() {
+            return self.run_since(namespace, view).boxed().await;
+        }
+        if let Some(as_of) = &request.as_of {
+            view = namespace.view_of(as_of, view).boxed().await?;
         }
         let mut restarts = 0;
         // Segments that a degraded query skips. Each iteration restarts or skips one more.
@@ -117,7 +126,10 @@ impl QueryRunner<'_> {
         loop {
             let answer = match early.take() {
                 Some(early) => early,
-                None => self.run_view(namespace, &view, &left_out).await,
+                None => {
+                    self.run_view(namespace, &view, namespace.cutoffs(&view), &left_out)
+                        .await
+                }
             };
             let error = match answer {
                 Err(error) => error,
@@ -158,18 +170,39 @@ impl QueryRunner<'_> {
         }
     }
 
+    /// Compares the results at `since` and at `as_of`, or else at `newest`.
+    async fn run_since(
+        &self,
+        namespace: &Arc<Namespace>,
+        newest: Arc<View>,
+    ) -> Result<QueryResponse> {
+        let (Some(since), Lifecycle::Live) = (&self.request.since, newest.state.life) else {
+            return Err(not_found(&namespace.name));
+        };
+        let old = namespace.view_since(since, Arc::clone(&newest)).await?;
+        let new = match &self.request.as_of {
+            Some(as_of) => namespace.view_of(as_of, newest).await?,
+            // Finding `old` may have refreshed the view.
+            None => namespace.view(),
+        };
+        match changes::run(self, namespace, &old, &new).await {
+            Err(error) => Err(namespace.past_error(error, old.seq).await),
+            changes => changes,
+        }
+    }
+
     /// Runs the request on one view, skipping the segments in `left_out`, unless the result cache has its result.
     async fn run_view(
         &self,
         namespace: &Arc<Namespace>,
         view: &Arc<View>,
+        cutoffs: Cutoffs,
         left_out: &BTreeSet<SegmentId>,
     ) -> Result<QueryResponse> {
         let shared = &namespace.shared;
         if view.state.life != Lifecycle::Live {
             return Err(not_found(&namespace.name));
         }
-        let cutoffs = namespace.cutoffs(view);
         let key = shared
             .results
             .key(namespace.id(), self.request)
@@ -259,6 +292,7 @@ impl QueryRunner<'_> {
             next,
             nesting: view.schema.nesting.clone(),
             metric: view.schema.metric,
+            next_since: None,
         };
         if let Some(key) = key {
             shared
@@ -286,16 +320,19 @@ impl QueryRunner<'_> {
 }
 
 impl Speculation<SpeculativeResult> for QueryRunner<'_> {
-    /// Runs the request on an unverified view; `None` for `as_of` requests.
+    /// Runs the request on an unverified view; `None` for requests that read the past.
     fn speculate<'a>(
         &'a self,
         namespace: &'a Arc<Namespace>,
         guess: &'a Arc<View>,
     ) -> BoxFuture<'a, Option<SpeculativeResult>> {
         async move {
-            match self.request.as_of {
-                None => Some(self.run_view(namespace, guess, &BTreeSet::new()).await),
-                Some(_) => None,
+            match (&self.request.as_of, &self.request.since) {
+                (None, None) => Some(
+                    self.run_view(namespace, guess, namespace.cutoffs(guess), &BTreeSet::new())
+                        .await,
+                ),
+                _ => None,
             }
         }
         .boxed()

@@ -146,6 +146,21 @@ impl SegmentReader {
         Ok(found)
     }
 
+    /// The number of rows with an id of at most `id`, which may be of any kind. Errors: as `find`. Cancel safe.
+    pub async fn rows_through(&self, id: &DocId) -> Result<usize> {
+        let (stats, rows) = (&self.segment().stats, self.segment().rows as usize);
+        if stats.id_min.to_id().is_some_and(|min| *id < min) {
+            return Ok(0);
+        }
+        if stats.id_max.to_id().is_some_and(|max| *id >= max) {
+            return Ok(rows);
+        }
+        Ok(self
+            .rows_before(&*self.footer().await?, id, true)
+            .await?
+            .count())
+    }
+
     /// The rows with an id below `id`, inclusive if `or_equal` is set. Reads one id block.
     async fn rows_before(&self, footer: &Footer, id: &DocId, or_equal: bool) -> Result<RowMask> {
         // Rows are sorted by id, so the matches form a prefix.

@@ -47,7 +47,7 @@ pub use options::StoreOptions;
 pub use probe::probe;
 pub use provider::Provider;
 pub use resolve::{Ownership, create_once};
-pub use verified::{VerifiedRead, read_verified};
+pub use verified::{VerifiedRead, read_decoded, read_verified};
 
 /// The outcome of a put-if-absent. A failure that definitely had no effect is an `Err` instead.
 #[derive(Debug)]

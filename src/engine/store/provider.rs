@@ -12,7 +12,7 @@ pub enum Provider {
 }
 
 impl Provider {
-    pub(super) fn of_url(url: &str) -> Option<Self> {
+    pub(crate) fn of_url(url: &str) -> Option<Self> {
         match url.split_once("://")?.0 {
             "s3" => Some(Self::S3),
             "gs" => Some(Self::Google),

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{GetOutcome, StoreError};
+use super::{Bucket, GetOutcome, StoreError};
 use crate::error::{ErrorKind, Result};
 use crate::types::Timestamp;
 
@@ -66,13 +66,25 @@ where
     }
 }
 
+/// Reads an object and decodes it by its key; `None` if it does not exist. Errors and cancel safety: as [`read_verified`].
+pub async fn read_decoded<T: Send>(
+    bucket: &dyn Bucket,
+    key: &str,
+    decode: impl Fn(&str, &[u8]) -> Result<T> + Sync + Send,
+) -> Result<Option<T>> {
+    Ok(
+        read_verified(key, || bucket.get(key), |bytes| decode(key, &bytes))
+            .await?
+            .found(),
+    )
+}
+
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
 
     use super::*;
     use crate::error::{Code, Error};
-    use crate::store::Bucket;
     use crate::store::fault::{FaultLayer, FaultRates, ReadFault};
     use crate::store::object::ObjectBucket;
 

@@ -5,6 +5,7 @@
 mod cache;
 mod compaction;
 mod gc;
+mod history;
 mod query;
 mod trace;
 pub mod usage;
@@ -19,6 +20,7 @@ use prometheus::{
 pub use cache::{CacheMetrics, DiskRead};
 pub use compaction::CompactionMetrics;
 pub use gc::GcMetrics;
+pub use history::{BackupOperation, HistoryMetrics, HistoryOperation};
 pub use query::QueryMetrics;
 pub use trace::TraceMetrics;
 pub use write::WriteMetrics;
@@ -61,6 +63,8 @@ pub struct Metrics {
     pub compaction: CompactionMetrics,
     /// Garbage collection.
     pub gc: GcMetrics,
+    /// Branches, snapshots, backups, merges and undos.
+    pub history: HistoryMetrics,
     /// Discovery of work left by other nodes.
     pub finder: FinderMetrics,
     /// Corrupt objects.
@@ -85,6 +89,7 @@ impl Metrics {
             index_build: IndexBuildMetrics::new(&mut registrar)?,
             compaction: CompactionMetrics::new(&mut registrar)?,
             gc: GcMetrics::new(&mut registrar)?,
+            history: HistoryMetrics::new(&mut registrar)?,
             finder: FinderMetrics::new(&mut registrar)?,
             damage: DamageMetrics::new(&mut registrar)?,
             registrar,

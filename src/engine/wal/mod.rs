@@ -7,6 +7,7 @@ mod advance;
 mod append;
 mod probe;
 mod proof;
+mod search;
 
 use std::sync::Arc;
 
@@ -20,6 +21,7 @@ pub use advance::AdvanceOutcome;
 pub use append::AppendStatus;
 pub use probe::ProbeOutcome;
 pub use proof::Proof;
+pub use search::SlotReader;
 
 /// Options for writing logs.
 #[derive(Debug, Clone, Copy)]
@@ -123,23 +125,27 @@ impl Wal {
         self.may_skip_anchor && proof.is_fresh(reply)
     }
 
+    /// Reads only the header of a slot; `None` if it does not exist.
+    async fn read_header(&self, slot: SlotName) -> Result<Option<SlotHeader>> {
+        let key = path::slot(self.id, slot);
+        let decode = |bytes: bytes::Bytes| {
+            let header = codec::decode_header(&key, &bytes)?;
+            check_location(&key, slot, &header)?;
+            Ok(header)
+        };
+        let read = || self.bucket.get_range(&key, 0..codec::HEADER_BYTES as u64);
+        Ok(read_verified(&key, read, decode).await?.found())
+    }
+
     /// Checks an anchor with a new read.
     ///
     /// Errors: `Unavailable`.
     pub async fn anchor_holds(&self, anchor: Anchor) -> Result<bool> {
         match anchor {
-            Anchor::Head { slot, nonce } => {
-                let key = path::slot(self.id, slot);
-                let header = 0..codec::HEADER_BYTES as u64;
-                let decode = |bytes: bytes::Bytes| {
-                    let head = codec::decode_header(&key, &bytes)?;
-                    check_location(&key, slot, &head)?;
-                    Ok(head.nonce)
-                };
-                let read = || self.bucket.get_range(&key, header.clone());
-                let found = read_verified(&key, read, decode).await?.found();
-                Ok(found == Some(nonce))
-            }
+            Anchor::Head { slot, nonce } => Ok(self
+                .read_header(slot)
+                .await?
+                .is_some_and(|head| head.nonce == nonce)),
             Anchor::NoManifest => {
                 let prefix = path::manifest_prefix(self.id);
                 let found = self.bucket.list(&prefix, None, Some(1)).await?;

@@ -9,7 +9,7 @@ use super::bind::{self, BoundWrite};
 use super::purge;
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::filter::Columns;
-use crate::lsm::{Segment, TailLookup, indexing};
+use crate::lsm::{TailLookup, indexing};
 use crate::maintain;
 use crate::namespace::{Log, Namespace, View, WriteLimits, WriteRequest};
 use crate::read;
@@ -18,10 +18,6 @@ use crate::types::document::{RawValue, WriteBatch};
 use crate::types::operation::OperationKind;
 use crate::types::system::Cutoffs;
 use crate::types::{AttrId, DocId, IdKind, Timestamp};
-
-/// Limits on the documents read at a time, in ids and in estimated bytes. They bound memory.
-const IDS_AT_ONCE: usize = 1_024;
-const BYTES_AT_ONCE: u64 = 8 << 20;
 
 /// Documents by id, each a batch of one row.
 type Documents = HashMap<DocId, RecordBatch>;
@@ -231,7 +227,7 @@ async fn fitting(
     let attrs: Vec<AttrId> = view.schema.attributes.values().map(|one| one.id).collect();
     let mut n_fit = 0;
     let mut fitting = Documents::default();
-    for ids in ids.chunks(ids_at_once(view)) {
+    for ids in ids.chunks(read::ids_at_once(view)) {
         let mut unknown = Vec::new();
         let mut bytes: HashMap<&DocId, u64> = HashMap::new();
         for id in ids {
@@ -266,7 +262,7 @@ async fn add_documents(
     ids: &[DocId],
     attrs: &[AttrId],
 ) -> Result<()> {
-    for ids in ids.chunks(ids_at_once(view)) {
+    for ids in ids.chunks(read::ids_at_once(view)) {
         if gathered.bytes as u64 > gathered.most_bytes {
             gathered.beyond.extend(ids.iter().cloned());
             continue;
@@ -291,14 +287,6 @@ fn permit(view: &View, bound: &BoundWrite) -> Result<()> {
         filter.columns(&mut columns);
     }
     indexing::permit(&view.state, &bound.schema, &columns.attrs, &columns.texts)
-}
-
-/// The number of documents to read at a time: fewer if they are large.
-fn ids_at_once(view: &View) -> usize {
-    let average = |segment: &Arc<Segment>| segment.logical_bytes / segment.rows.max(1);
-    let largest = view.state.segments.iter().map(average).max().unwrap_or(0);
-    let fit = BYTES_AT_ONCE / largest.max(1);
-    usize::try_from(fit).map_or(IDS_AT_ONCE, |fit| fit.clamp(1, IDS_AT_ONCE))
 }
 
 /// The ids selected by `ids_of` that are not in the tail.

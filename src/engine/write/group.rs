@@ -14,7 +14,7 @@ use crate::format::Effects;
 use crate::format::wal::Body;
 use crate::lsm::entry::{Id16, KeyedRequest, WriteEntry};
 use crate::lsm::{Entry, State, Tail, TailLookup};
-use crate::namespace::WriteRequest;
+use crate::namespace::{WriteRequest, read_only};
 use crate::rows;
 use crate::types::document::{WriteBatch, WriteOutcome};
 use crate::types::system::Cutoffs;
@@ -369,14 +369,6 @@ pub(crate) fn check_level(schema: &NamespaceSchema, format_level: u16) -> Result
         ))),
         _ => Ok(()),
     }
-}
-
-fn read_only() -> Error {
-    Error::new(
-        ErrorKind::InvalidRequest,
-        Code::NamespaceReadOnly,
-        "the namespace is read-only: to allow writes, update its metadata with `\"read_only\": false`",
-    )
 }
 
 fn check_body(keyed: &KeyedRequest, body: Id16) -> Result<()> {

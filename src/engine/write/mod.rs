@@ -14,6 +14,7 @@ mod group;
 mod operations;
 mod pressure;
 mod purge;
+mod replace;
 mod stage;
 #[cfg(test)]
 mod tests;
@@ -38,6 +39,7 @@ use crate::types::settings::SettingsChange;
 pub(crate) use self::bulk::{Batch, Run, commit_run, draft_segment};
 pub(crate) use self::group::check_level;
 pub(crate) use self::operations::fold;
+pub(crate) use self::replace::{Replacement, replace};
 
 /// Writes one request: resolves once it is durable and visible to every strong read.
 ///

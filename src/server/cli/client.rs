@@ -93,7 +93,9 @@ impl Client {
                 key: target.api_key.clone(),
             });
         }
-        let settings = target.settings.load(&[])?;
+        let mut settings = target.settings.load(&[])?;
+        // The command has only its user's own access to other buckets.
+        settings.remote.allowed_urls.push("*".to_owned());
         let parts = db::Parts::open(&settings).await?;
         let node = Node::without_disk_cache(&settings, &parts)?;
         let app = App {

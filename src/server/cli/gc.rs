@@ -55,10 +55,11 @@ async fn all(engine: &Engine, dry_run: bool) -> Result<()> {
         objects,
         bytes,
         kept,
+        held,
         ..
     } = total;
     println!(
-        "{verb} {objects} unreferenced objects, {bytes} bytes; {kept} kept for historical states or claims"
+        "{verb} {objects} unreferenced objects, {bytes} bytes; {kept} kept for historical states or claims, {held} for snapshots or branches"
     );
     let ReapReport {
         namespaces,
@@ -91,11 +92,12 @@ async fn collect(
         verb(dry_run),
         collected.objects,
         collected.bytes,
-        collected.kept
+        collected.kept + collected.held
     );
     total.objects += collected.objects;
     total.bytes += collected.bytes;
     total.kept += collected.kept;
+    total.held += collected.held;
     Ok(())
 }
 

@@ -6,6 +6,7 @@ use super::wire;
 use crate::config::Settings;
 use crate::db::Parts;
 use crate::error::{Code, Error, ErrorKind, Result};
+use crate::format::backup::{BACKUPS, Backup, BackupManifest};
 use crate::format::record::{self, Genesis, Hint, Marker, NameRecord, StoreRecord};
 use crate::format::segment::Footer;
 use crate::format::{deletions, dirty, manifest, path, wal};
@@ -102,6 +103,17 @@ fn bitmap(key: &str, bytes: &[u8]) -> Result<Json> {
 }
 
 fn describe(key: &str, bytes: &bytes::Bytes) -> Result<Json> {
+    match key
+        .strip_prefix(BACKUPS)
+        .and_then(|rest| rest.split('/').nth(1))
+    {
+        Some("names") => return to_json(&record::decode::<Backup>(key, bytes)?),
+        Some("manifests") => return to_json(&record::decode::<BackupManifest>(key, bytes)?),
+        _ => {}
+    }
+    if path::parse_pin(path::namespace_of(key), key).is_some() {
+        return to_json(&record::decode::<record::Pin>(key, bytes)?);
+    }
     if key.ends_with(".dvs") {
         return bitmap(key, bytes);
     }

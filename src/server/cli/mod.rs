@@ -9,6 +9,7 @@ mod export;
 mod fsck;
 mod gc;
 mod health;
+mod history;
 mod import;
 mod inspect;
 mod namespaces;
@@ -42,8 +43,14 @@ enum Command {
     Export(export::ExportArgs),
     /// Search a namespace and print one line of JSON per row
     Query(namespaces::QueryArgs),
-    /// List, describe, delete and undelete namespaces
+    /// List, describe, branch, delete and undelete namespaces
     Ns(namespaces::NsArgs),
+    /// Create, list, delete and restore snapshots
+    Snapshot(history::SnapshotArgs),
+    /// Create, list, verify and delete backups
+    Backup(history::BackupArgs),
+    /// Restore a backup
+    Restore(history::RestoreArgs),
     /// Show a server's requests, latency, cache, store and busiest namespaces, live
     Top(top::TopArgs),
     /// Print a stored object as JSON, or list keys (read-only)
@@ -157,6 +164,9 @@ pub fn run() -> ExitCode {
         Command::Export(args) => export::export(args),
         Command::Query(args) => namespaces::query(args),
         Command::Ns(args) => namespaces::ns(args),
+        Command::Snapshot(args) => history::snapshot(args),
+        Command::Backup(args) => history::backup(args),
+        Command::Restore(args) => history::restore(args),
         Command::Top(args) => top::top(args),
         Command::Inspect(args) => args
             .settings

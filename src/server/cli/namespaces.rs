@@ -31,6 +31,13 @@ enum NsCommand {
         target: TargetArgs,
         namespace: String,
     },
+    /// Create a branch of a namespace, without copying data
+    Branch {
+        #[command(flatten)]
+        target: TargetArgs,
+        source: String,
+        branch: String,
+    },
     /// Delete a namespace; `undelete` can restore it during the undelete period (a day by default)
     Delete {
         #[command(flatten)]
@@ -67,6 +74,7 @@ pub(super) struct QueryArgs {
 pub(super) fn ns(args: &NsArgs) -> Result<()> {
     let (NsCommand::List { target, .. }
     | NsCommand::Stats { target, .. }
+    | NsCommand::Branch { target, .. }
     | NsCommand::Delete { target, .. }
     | NsCommand::Undelete { target, .. }) = &args.command;
     with_client(target, async |client| on(client, &args.command).await)
@@ -82,6 +90,21 @@ async fn on(client: &Client, command: &NsCommand) -> Result<()> {
             let stats = format!("/v1/namespaces/{name}/stats");
             answer["stats"] = client.ask("GET", &stats, None).await?;
             print(&format!("{answer:#}"));
+            Ok(())
+        }
+        NsCommand::Branch { source, branch, .. } => {
+            let path = format!("/v2/namespaces/{}", NamespaceName::parse(branch)?);
+            let answer = client
+                .ask(
+                    "POST",
+                    &path,
+                    Some(&json!({"branch_from_namespace": source})),
+                )
+                .await?;
+            print(&format!(
+                "branched `{branch}` from `{source}`: {} rows",
+                answer["rows_affected"]
+            ));
             Ok(())
         }
         NsCommand::Delete { namespace, .. } => {
@@ -172,6 +195,6 @@ async fn search(client: &Client, name: &NamespaceName, args: &QueryArgs) -> Resu
 }
 
 /// Prints a line, ignoring a closed pipe.
-fn print(line: &str) {
+pub(super) fn print(line: &str) {
     let _ = writeln!(std::io::stdout().lock(), "{line}");
 }

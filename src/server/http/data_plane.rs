@@ -2,12 +2,13 @@
 
 use axum::Json;
 use axum::body::Body;
-use axum::extract::{Query, State};
+use axum::extract::{Query, RawQuery, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 
 use super::AppState;
 use super::body::{Payload, charge_response};
+use super::dto::copy::{Fork, parse_branch, parse_copy};
 use super::dto::estimate::EstimateReply;
 use super::dto::namespace::{MetadataVersion, list_view, metadata_view, parse_list, schema_view};
 use super::dto::query::parse_query;
@@ -17,12 +18,14 @@ use super::dto::schema::parse_schema_body;
 use super::dto::settings::parse_settings;
 use super::dto::status::{Status, WarmReply};
 use super::dto::stream::{Delimiters, encode_stream};
-use super::dto::write::parse_write;
+use super::dto::write::{WriteBody, parse_write};
 use super::dto::written::encode_write;
 use super::error::Problem;
 use super::extension::{Parameters, flag};
 use super::extract::{Author, Namespace, StartTime, idempotency_key, idempotency_text};
+use super::operations::Runner;
 use super::stream::{self, WantsEvents, run_query};
+use super::{feed, history};
 use crate::error::Error;
 use crate::query::reply::SubqueryResult;
 use crate::runtime::Meter;
@@ -37,15 +40,34 @@ pub(super) async fn write(
     Namespace(name): Namespace,
     Author(author): Author,
     headers: HeaderMap,
+    RawQuery(parameters): RawQuery,
     sent: Payload,
 ) -> Answer {
     let key = idempotency_text(&headers)?;
-    let ((mut batch, key), _reservation) = sent
+    let ((body, key), _reservation) = sent
         .parse(&state, move |bytes, meter| {
-            let batch = parse_write(bytes, meter)?;
-            Ok((batch, key.map(|text| idempotency_key(&text, bytes))))
+            // The clients' `branch_from` and `copy_from` send the same bare body, and differ only in this parameter.
+            let mut parameters = parameters.iter().flat_map(|text| text.split('&'));
+            let body = match parameters.find_map(|one| one.strip_prefix("stainless_overload=")) {
+                Some("branchFrom") => WriteBody::Fork(Fork::Branch(parse_branch(bytes, meter)?)),
+                Some("copyFrom") => WriteBody::Fork(Fork::Copy(parse_copy(bytes, meter)?)),
+                _ => parse_write(bytes, meter)?,
+            };
+            Ok((body, key.map(|text| idempotency_key(&text, bytes))))
         })
         .await?;
+    let mut batch = match body {
+        WriteBody::Batch(batch) => *batch,
+        WriteBody::Fork(fork) => {
+            return Box::pin(history::fork(
+                Runner::new(&state, &headers),
+                started,
+                &name,
+                fork,
+            ))
+            .await;
+        }
+    };
     batch.author = author;
     let conditional = batch.reads_documents();
     let outcome = state.engine.write(&name, batch, key).await?;
@@ -59,10 +81,13 @@ pub(super) async fn query(
     State(state): State<AppState>,
     started: StartTime,
     Namespace(name): Namespace,
-    WantsEvents(wants_events): WantsEvents,
+    WantsEvents(wants_events, last_event): WantsEvents,
     sent: Payload,
 ) -> Answer {
     let (body, _reservation) = sent.parse(&state, parse_query).await?;
+    if body.follows && wants_events {
+        return Ok(Box::pin(feed::follow(state, name, body, last_event)).await?);
+    }
     let answers = run_query(&state, &name, &body).await?;
     let elapsed_ms = started.elapsed_ms(&state);
     let _span = Span::child("encode");

@@ -1,7 +1,7 @@
 //! Routes for single documents, batches of operations and expiry.
 
 use axum::Json;
-use axum::extract::{FromRequestParts, Path, State};
+use axum::extract::{FromRequestParts, State};
 use axum::http::request::Parts;
 use axum::response::Response;
 
@@ -15,9 +15,9 @@ use super::dto::reply::encode;
 use super::dto::views::{RowFormat, RowView};
 use super::error::Problem;
 use super::extension::{Parameters, known_only, metric_of, seconds_of};
-use super::extract::{Namespace, StartTime};
+use super::extract::{NamedPath, Namespace, StartTime};
 use super::writer::Writer;
-use crate::error::{Code, Error, Result};
+use crate::error::{Code, Result};
 use crate::query::reply::SubqueryResult;
 use crate::query::request::Query;
 use crate::types::NamespaceName;
@@ -40,11 +40,9 @@ impl FromRequestParts<AppState> for DocumentPath {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, state: &AppState) -> Result<Self, Problem> {
-        let path = Path::<(String, String)>::from_request_parts(parts, state).await;
-        let Path((name, id)) =
-            path.map_err(|_| Error::invalid("invalid path: expected percent-encoded UTF-8"))?;
+        let NamedPath(name, id) = NamedPath::from_request_parts(parts, state).await?;
         Ok(Self {
-            name: NamespaceName::parse(&name)?,
+            name,
             id: RawValue::id_of_text(&id),
         })
     }

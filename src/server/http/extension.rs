@@ -1,28 +1,21 @@
 //! Elacsym's own operations on a namespace: each handler calls the engine once.
 
 use axum::Json;
-use axum::extract::rejection::{PathRejection, QueryRejection};
-use axum::extract::{Path, Query, State};
-use axum::http::StatusCode;
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{Query, State};
 use axum::response::{IntoResponse, Response};
 
 use super::AppState;
 use super::body::Payload;
-use super::dto::compaction::{
-    CompactionConfig, CompactionReply, FlushReply, OperationHandle, OperationState,
-    OperationStatus, parse_compaction,
-};
+use super::dto::compaction::{CompactionConfig, FlushReply, parse_compaction};
 use super::dto::stats::StatsReply;
 use super::dto::status::Status;
 use super::error::Problem;
 use super::extract::{Namespace, StartTime};
-use crate::engine::{FlushOutcome, OperationOutcome};
+use super::operations::{WAIT_MS_MAX, respond};
+use crate::engine::FlushOutcome;
 use crate::error::Error;
-use crate::runtime::clock::within_ms;
-use crate::types::{DistanceMetric, NamespaceName};
-
-/// Default and maximum time that a compaction request waits for completion.
-const COMPACT_WAIT_MS_MAX: u64 = 30_000;
+use crate::types::DistanceMetric;
 
 /// `POST /v1/namespaces/{ns}/flush`: moves the tail into segments and waits for it.
 pub(super) async fn flush(
@@ -52,7 +45,7 @@ pub(super) async fn compact(
     Namespace(name): Namespace,
     parameters: Parameters,
 ) -> Result<Response, Problem> {
-    let (mut if_needed, mut wait_ms) = (false, COMPACT_WAIT_MS_MAX);
+    let (mut if_needed, mut wait_ms) = (false, WAIT_MS_MAX);
     for (name, value) in known_only(parameters, &["if_needed", "wait_ms"])? {
         match name.as_str() {
             "if_needed" => if_needed = flag_of(&name, &value)?,
@@ -60,53 +53,7 @@ pub(super) async fn compact(
         }
     }
     let operation = state.engine.begin_compaction(&name, if_needed).await?;
-    let ended = match wait_ms {
-        // Return 202 even if the compaction finishes instantly.
-        0 => None,
-        wait_ms => within_ms(wait_ms, operation.ended()).await,
-    };
-    let Some(ended) = ended else {
-        let reply = OperationHandle {
-            status: OperationState::Running,
-            token: operation.token(),
-        };
-        return Ok((StatusCode::ACCEPTED, Json(reply)).into_response());
-    };
-    Ok(Json(outcome_of(&ended)?).into_response())
-}
-
-/// `GET /v1/namespaces/{ns}/operations/{token}`: the status of an operation that returned 202.
-pub(super) async fn operation(
-    State(state): State<AppState>,
-    path: Result<Path<(String, String)>, PathRejection>,
-) -> Result<Response, Problem> {
-    let Path((name, token)) = path.map_err(|error| {
-        Error::invalid("invalid path: expected percent-encoded UTF-8").with_source(error)
-    })?;
-    let name = NamespaceName::parse(&name)?;
-    let operation = state.engine.operation(&name, &token)?;
-    let (status, finish_time, result) = match operation.has_ended() {
-        None => (OperationState::Running, None, None),
-        Some(ended) => (
-            OperationState::Finished,
-            Some(ended.at.to_rfc3339()),
-            Some(outcome_of(&ended)?),
-        ),
-    };
-    let reply = OperationStatus {
-        finish_time,
-        result,
-        start_time: operation.began_at.to_rfc3339(),
-        status,
-    };
-    Ok(Json(reply).into_response())
-}
-
-fn outcome_of(ended: &OperationOutcome) -> Result<CompactionReply, Error> {
-    match &ended.outcome {
-        Ok(compacted) => Ok(compacted.into()),
-        Err(error) => Err(error.duplicate()),
-    }
+    respond(&name, &operation, wait_ms).await
 }
 
 /// `POST /v1/namespaces/{ns}/undelete`: restores the most recently dropped namespace with this name.
@@ -210,10 +157,10 @@ pub(super) fn metric_of(name: &str, value: &str) -> Result<DistanceMetric, Error
 fn wait_of(name: &str, value: &str) -> Result<u64, Error> {
     let wait_ms = value.parse().ok();
     wait_ms
-        .filter(|wait_ms| *wait_ms <= COMPACT_WAIT_MS_MAX)
+        .filter(|wait_ms| *wait_ms <= WAIT_MS_MAX)
         .ok_or_else(|| {
             Error::invalid(format!(
-                "parameter `{name}`: expected 0 to {COMPACT_WAIT_MS_MAX}, found `{value}`"
+                "parameter `{name}`: expected 0 to {WAIT_MS_MAX}, found `{value}`"
             ))
         })
 }

@@ -129,6 +129,24 @@ impl FromRequestParts<AppState> for Namespace {
     }
 }
 
+/// The namespace of the path, and the name of something in it.
+#[derive(Debug, Clone)]
+pub(super) struct NamedPath(pub(super) NamespaceName, pub(super) String);
+
+impl FromRequestParts<AppState> for NamedPath {
+    type Rejection = Problem;
+
+    async fn from_request_parts(
+        parts: &mut Parts,
+        state: &AppState,
+    ) -> std::result::Result<Self, Problem> {
+        let path = Path::<(String, String)>::from_request_parts(parts, state).await;
+        let Path((namespace, name)) =
+            path.map_err(|_| Error::invalid("invalid path: expected percent-encoded UTF-8"))?;
+        Ok(Self(NamespaceName::parse(&namespace)?, name))
+    }
+}
+
 /// The text of `Idempotency-Key`, if sent. Errors: `InvalidRequest` if empty or too long.
 pub(super) fn idempotency_text(headers: &HeaderMap) -> Result<Option<Vec<u8>>> {
     let Some(value) = headers.get(IDEMPOTENCY_KEY) else {

@@ -14,9 +14,12 @@ mod error;
 mod export;
 mod extension;
 mod extract;
+mod feed;
+mod history;
 pub mod local;
 mod observe;
 mod openapi;
+mod operations;
 mod paths;
 mod process;
 mod region;
@@ -32,7 +35,8 @@ use axum::middleware::from_fn_with_state;
 use axum::routing::{delete, get, post, put};
 use tower::ServiceBuilder;
 use tower_http::CompressionLevel;
-use tower_http::compression::{CompressionLayer, predicate::SizeAbove};
+use tower_http::compression::CompressionLayer;
+use tower_http::compression::predicate::{NotForContentType, Predicate, SizeAbove};
 
 use self::paths::*;
 use crate::access::Keyring;
@@ -105,7 +109,7 @@ pub fn router(app: App) -> Router {
         .route(PURGE_CACHE, get(data_plane::purge_cache))
         .route(FLUSH, post(extension::flush))
         .route(COMPACT, post(extension::compact))
-        .route(OPERATION, get(extension::operation))
+        .route(OPERATION, get(operations::status))
         .route(UNDELETE, post(extension::undelete))
         .route(
             COMPACTION,
@@ -127,6 +131,20 @@ pub fn router(app: App) -> Router {
         .route(EXPIRE, post(documents::expire))
         .route(ESTIMATE, post(data_plane::estimate))
         .route(STREAM, get(stream::socket))
+        .route(ASYNC, post(history::start_copy))
+        .route(
+            SNAPSHOTS,
+            get(history::snapshots).post(history::create_snapshot),
+        )
+        .route(SNAPSHOT, delete(history::delete_snapshot))
+        .route(SNAPSHOT_RESTORE, post(history::restore_snapshot))
+        .route(BACKUPS, get(history::backups).post(history::create_backup))
+        .route(BACKUP, delete(history::delete_backup))
+        .route(BACKUP_RESTORE, post(history::restore_backup))
+        .route(BACKUP_VERIFY, get(history::verify_backup))
+        .route(MERGE, post(history::merge))
+        .route(UNDO, post(history::undo))
+        .route(VERSIONS, get(history::versions))
         .route(VS_UPSERT, post(vecstore::upsert))
         .route(VS_BATCH_UPSERT, post(vecstore::batch_upsert))
         .route(VS_BATCH, post(vecstore::batch_execute))
@@ -154,7 +172,7 @@ pub fn router(app: App) -> Router {
         .layer(
             CompressionLayer::new()
                 .quality(CompressionLevel::Fastest)
-                .compress_when(SizeAbove::new(COMPRESSED_BYTES_MIN)),
+                .compress_when(SizeAbove::new(COMPRESSED_BYTES_MIN).and(NotForContentType::SSE)),
         )
         .layer(from_fn_with_state(Arc::clone(&state), observe::observe))
         .layer(from_fn_with_state(

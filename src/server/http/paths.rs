@@ -34,6 +34,17 @@ pub(super) const BATCH: &str = "/v1/namespaces/{ns}/batch";
 pub(super) const EXPIRE: &str = "/v1/namespaces/{ns}/expire";
 pub(super) const ESTIMATE: &str = "/v1/namespaces/{ns}/query/estimate";
 pub(super) const STREAM: &str = "/v1/namespaces/{ns}/query/stream";
+pub(super) const ASYNC: &str = "/v2/namespaces/{ns}/async";
+pub(super) const SNAPSHOTS: &str = "/v1/namespaces/{ns}/snapshots";
+pub(super) const SNAPSHOT: &str = "/v1/namespaces/{ns}/snapshots/{name}";
+pub(super) const SNAPSHOT_RESTORE: &str = "/v1/namespaces/{ns}/snapshots/{name}/restore";
+pub(super) const BACKUPS: &str = "/v1/namespaces/{ns}/backups";
+pub(super) const BACKUP: &str = "/v1/namespaces/{ns}/backups/{name}";
+pub(super) const BACKUP_RESTORE: &str = "/v1/namespaces/{ns}/backups/{name}/restore";
+pub(super) const BACKUP_VERIFY: &str = "/v1/namespaces/{ns}/backups/{name}/verify";
+pub(super) const MERGE: &str = "/v1/namespaces/{ns}/merge";
+pub(super) const UNDO: &str = "/v1/namespaces/{ns}/undo";
+pub(super) const VERSIONS: &str = "/v1/namespaces/{ns}/documents/{id}/history";
 // VecStore's addresses.
 pub(super) const VS_UPSERT: &str = "/v1/upsert";
 pub(super) const VS_BATCH_UPSERT: &str = "/v1/batch-upsert";
@@ -51,7 +62,7 @@ pub(super) const VS_STATS: &str = "/v1/stats";
 pub(super) const VS_STREAM: &str = "/ws/query-stream";
 
 /// All patterns that have a handler.
-pub(super) const SERVED: [&str; 48] = [
+pub(super) const SERVED: [&str; 59] = [
     LIVEZ,
     READY,
     READYZ,
@@ -86,6 +97,17 @@ pub(super) const SERVED: [&str; 48] = [
     EXPIRE,
     ESTIMATE,
     STREAM,
+    ASYNC,
+    SNAPSHOTS,
+    SNAPSHOT,
+    SNAPSHOT_RESTORE,
+    BACKUPS,
+    BACKUP,
+    BACKUP_RESTORE,
+    BACKUP_VERIFY,
+    MERGE,
+    UNDO,
+    VERSIONS,
     VS_UPSERT,
     VS_BATCH_UPSERT,
     VS_BATCH,

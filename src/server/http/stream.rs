@@ -6,7 +6,7 @@ use axum::extract::ws::rejection::WebSocketUpgradeRejection;
 use axum::extract::ws::{CloseFrame, Message, Utf8Bytes, WebSocket, WebSocketUpgrade, close_code};
 use axum::extract::{FromRequestParts, State};
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, StatusCode, header};
+use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use futures::SinkExt;
 
@@ -23,19 +23,26 @@ use crate::runtime::clock::within_ms;
 use crate::types::NamespaceName;
 
 const EVENT_STREAM: &str = "text/event-stream";
+pub(super) const EVENT_HEADERS: [(header::HeaderName, &str); 2] = [
+    (header::CONTENT_TYPE, EVENT_STREAM),
+    (header::CACHE_CONTROL, "no-cache"),
+];
 /// Largest query on a WebSocket, bytes. Each connection may buffer as much outside the memory budget.
 const MESSAGE_BYTES_MAX: usize = 1 << 20;
 /// Time without a message or ping after which a WebSocket is closed.
 const SOCKET_IDLE_MS: u64 = 5 * 60 * 1_000;
 
-/// Whether a request prefers server-sent events: it lists them first, or does not list JSON.
-pub(super) struct WantsEvents(pub(super) bool);
+/// Whether a request prefers server-sent events: it lists them first, or does not list JSON. Also has its `Last-Event-ID`.
+pub(super) struct WantsEvents(pub(super) bool, pub(super) Option<HeaderValue>);
 
 impl FromRequestParts<AppState> for WantsEvents {
     type Rejection = std::convert::Infallible;
 
     async fn from_request_parts(parts: &mut Parts, _: &AppState) -> Result<Self, Self::Rejection> {
-        Ok(Self(wants_events(&parts.headers)))
+        Ok(Self(
+            wants_events(&parts.headers),
+            parts.headers.get("last-event-id").cloned(),
+        ))
     }
 }
 
@@ -63,6 +70,11 @@ pub(super) async fn run_query(
     name: &NamespaceName,
     body: &QueryBody,
 ) -> Result<QueryResponse> {
+    if body.follows {
+        return Err(Error::invalid(format!(
+            "`follow` needs `Accept: {EVENT_STREAM}`; otherwise repeat the query with `next_since`"
+        )));
+    }
     if body.disable_cache {
         Box::pin(state.engine.evict(name)).await?;
     }
@@ -71,11 +83,7 @@ pub(super) async fn run_query(
 
 /// Builds the response for messages framed as events.
 pub(super) fn events(state: &AppState, messages: Messages) -> Result<Response> {
-    let headers = [
-        (header::CONTENT_TYPE, EVENT_STREAM),
-        (header::CACHE_CONTROL, "no-cache"),
-    ];
-    Ok((headers, charge_response(state, messages.bytes)?).into_response())
+    Ok((EVENT_HEADERS, charge_response(state, messages.bytes)?).into_response())
 }
 
 /// `GET /v1/namespaces/{ns}/query/stream`.
@@ -214,7 +222,7 @@ where
                 .into_iter()
                 .filter_map(|range| bytes.slice(range).try_into().ok())
                 .collect(),
-            Err(error) => vec![error_message(state, &error)],
+            Err(error) => vec![error_message(state, "websocket", &error)],
         };
         let send = async {
             for text in texts {
@@ -228,18 +236,11 @@ where
     }
 }
 
-fn error_message(state: &AppState, error: &Error) -> Utf8Bytes {
+pub(super) fn error_message(state: &AppState, route: &'static str, error: &Error) -> Utf8Bytes {
     let request_id = format!("{:032x}", state.entropy.next_u128());
-    state
-        .metrics
-        .http
-        .count_error("websocket", error.code().name());
+    state.metrics.http.count_error(route, error.code().name());
     if super::error::status(error.kind()).is_server_error() {
-        tracing::warn!(
-            request_id,
-            error = error.chain(),
-            "query on a WebSocket failed"
-        );
+        tracing::warn!(request_id, error = error.chain(), "streamed query failed");
     }
     serde_json::to_string(&ErrorReply::new(error, &request_id))
         .unwrap_or_default()

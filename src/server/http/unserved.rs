@@ -7,14 +7,9 @@ use super::error::Problem;
 use crate::error::{Code, Error, ErrorKind};
 
 /// Paths reserved for a later version, from turbopuffer's API and Elacsym's own.
-pub(super) const PATHS: [&str; 10] = [
+pub(super) const PATHS: [&str; 5] = [
     "/v1/namespaces/{ns}/query",
     "/v1/namespaces/{ns}/vectors",
-    "/v2/namespaces/{ns}/async",
-    "/v1/namespaces/{ns}/snapshots",
-    "/v1/namespaces/{ns}/snapshots/{*rest}",
-    "/v1/namespaces/{ns}/backups",
-    "/v1/namespaces/{ns}/backups/{*rest}",
     "/v1/admin/{*rest}",
     "/v1/limits",
     "/admin/{*rest}",

@@ -149,27 +149,21 @@ test("a name is checked where it names something", async () => {
   }
 });
 
-test("copies and branches are refused before anything is made", async () => {
+test("copies and branches work in every form", async () => {
   const { server } = context;
   await server.namespace("source").write({ upsert_rows: [{ id: 1 }] });
-  const target = server.namespace("target");
-  const once = { maxRetries: 0 };
-  for (const [what, call] of [
-    ["copyFrom", () => target.copyFrom({ source_namespace: "source" })],
-    ["branchFrom", () => target.branchFrom({ source_namespace: "source" })],
-    ["copy in a write", () => target.write({ copy_from_namespace: "source" }, once)],
-    ["branch in a write", () => target.write({ branch_from_namespace: "source" }, once)],
-  ]) {
-    const error = await refused(call, sdk.InternalServerError, "from_namespace", what);
-    assert.deepEqual([error.status, error.error.type], [501, "not_supported"], what);
+  const polling = { headers: { Prefer: "respond-async, wait=0" } };
+  const calls = {
+    copyFrom: (target) => target.copyFrom({ source_namespace: "source" }),
+    polled: (target) => target.copyFrom({ source_namespace: "source" }, polling),
+    branchFrom: (target) => target.branchFrom({ source_namespace: "source" }),
+    copy: (target) => target.write({ copy_from_namespace: "source" }),
+    branch: (target) => target.write({ branch_from_namespace: "source" }),
+  };
+  for (const [name, call] of Object.entries(calls)) {
+    const target = server.namespace(name);
+    assert.equal((await call(target)).rows_affected, 1, name);
+    assert.deepEqual((await target.query({ rank_by: ["id", "asc"], limit: 9 })).rows, [{ id: 1 }], name);
+    await refused(() => call(target), sdk.ConflictError, "already exists", name);
   }
-  // No call of this client: the Python client's `start_copy_from` and `poll_copy_from`.
-  const client = server.client();
-  const started = client.post("/v2/namespaces/target/async?stainless_overload=startCopyFrom", {
-    body: { copy_from_namespace: { source_namespace: "source" } },
-  });
-  await refused(started, sdk.InternalServerError, "not supported", "startCopyFrom");
-  const polled = client.get("/v1/namespaces/target/operations/token?stainless_overload=pollCopyFrom");
-  await refused(polled, sdk.NotFoundError, "has no operation", "pollCopyFrom");
-  assert.equal(await target.exists(), false);
 });

@@ -379,18 +379,12 @@ def misshapen_requests_are_unprocessable(fixture: Fixture) -> None:
         raises(turbopuffer.UnprocessableEntityError, action)
 
 
-def features_not_served_say_so(fixture: Fixture) -> None:
-    ns = fixture.client.namespace("rows")
-    for action in (
-        lambda: ns.write(copy_from_namespace="rows"),
-    ):
-        try:
-            action()
-        except turbopuffer.APIStatusError as error:
-            assert error.status_code in (400, 404, 501), error
-            equal(error.body["status"], "error")
-        else:
-            raise AssertionError("an unknown request was answered as if it had been understood")
+def copy_needs_a_new_name(fixture: Fixture) -> None:
+    ns, copy = fixture.client.namespace("rows"), fixture.client.namespace("rows-copied")
+    copy.write(copy_from_namespace="rows")
+    equal(len(copy.query(rank_by=("id", "asc"), limit=10).rows), 3)
+    copy.delete_all()
+    raises(turbopuffer.ConflictError, lambda: ns.write(copy_from_namespace="rows"), "already exists")
     equal(len(ns.query(rank_by=("id", "asc"), limit=10).rows), 3, "and nothing was changed")
 
 
@@ -504,7 +498,7 @@ TESTS = [
     missing_namespace_is_not_found,
     senseless_requests_are_bad_requests,
     misshapen_requests_are_unprocessable,
-    features_not_served_say_so,
+    copy_needs_a_new_name,
     wrong_key_is_unauthenticated,
     consistency_levels_are_accepted,
     two_servers_on_one_folder_agree,

@@ -3,6 +3,7 @@
 //! `tests/golden/bucket/v1/` is a store; `v1.json` lists requests, responses and the bytes to flip in a copy. Neither is ever
 //! rewritten: a new format level adds an entry to `VERSIONS`.
 
+mod history;
 mod story;
 mod world;
 
@@ -16,7 +17,7 @@ use story::{SHELVES, Step};
 use world::{Folder, Server};
 
 /// The stores that must be readable, oldest first; the newest is what this version writes.
-const VERSIONS: [&str; 5] = ["v1", "v2", "v3", "v4", "v5"];
+const VERSIONS: [&str; 6] = ["v1", "v2", "v3", "v4", "v5", "v6"];
 
 struct Golden {
     objects: Objects,
@@ -215,6 +216,51 @@ async fn writes_stay(bucket: &Folder, shelf: &story::NamespaceFixture) {
     assert_eq!(found, kept, "{}: what was not written", shelf.name);
     for new in &written {
         assert!(cold.contains(new), "{}: {new} is not there", shelf.name);
+    }
+}
+
+#[test]
+fn bucket_of_each_version_is_branched_and_backed_up_and_its_own_backup_restored() {
+    for version in VERSIONS {
+        let bucket = Folder::of(&Golden::read(version).objects);
+        block(async {
+            let server = Server::on(&bucket, 50).await;
+            let mut steps = vec![
+                story::write("branched", json!({"branch_from_namespace": "segments"})),
+                story::step(
+                    "POST",
+                    "/v1/namespaces/segments/backups",
+                    json!({"name": "now"}),
+                ),
+                story::step(
+                    "POST",
+                    "/v1/namespaces/segments/backups/now/restore",
+                    json!({"target": "restored"}),
+                ),
+            ];
+            let mut pairs = vec![("segments", "branched"), ("segments", "restored")];
+            if version >= "v6" {
+                steps.push(story::step(
+                    "POST",
+                    "/v1/namespaces/trunk/backups/second/restore",
+                    json!({"target": "old"}),
+                ));
+                pairs.push(("cutting", "old"));
+            }
+            for step in steps {
+                let (status, answer) = server.send(&step).await;
+                assert_eq!(status, 200, "{version}: {step:?}: {answer}");
+            }
+            for (original, copy) in pairs {
+                assert_eq!(
+                    server.send(&story::everything(copy)).await.1["rows"],
+                    server.send(&story::everything(original)).await.1["rows"],
+                    "{version}: {copy}"
+                );
+            }
+            server.finish().await;
+            assert_eq!(bucket.faults().await, Vec::<String>::new(), "{version}");
+        });
     }
 }
 

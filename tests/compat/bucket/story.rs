@@ -12,7 +12,7 @@ pub(super) struct Step {
     pub(super) key: Option<&'static str>,
 }
 
-fn step(method: &'static str, path: impl Into<String>, body: Value) -> Step {
+pub(super) fn step(method: &'static str, path: impl Into<String>, body: Value) -> Step {
     Step {
         method,
         path: path.into(),
@@ -377,6 +377,7 @@ pub(super) fn steps() -> Vec<Step> {
     steps.push(write(BACK, json!({"upsert_rows": [{"id": 2, "n": 2}]})));
     steps.push(flush(BACK));
     steps.extend(lives());
+    steps.extend(super::history::steps());
     steps
 }
 
@@ -413,6 +414,7 @@ pub(super) fn questions() -> Vec<Step> {
     for filter in ["home.city = 'c1'".into(), json!(["pets.age", "AnyGt", 4])] {
         steps.push(query(LIVES, json!({"filters": filter, "limit": 99})));
     }
+    steps.extend(super::history::questions());
     steps
 }
 

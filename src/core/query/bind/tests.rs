@@ -1,6 +1,6 @@
 use super::{BoundQuery, BoundRank, bind};
 use crate::error::{ErrorKind, Result};
-use crate::query::request::{Consistency, Include, Paging, Query, RankBy};
+use crate::query::request::{Include, Query, RankBy};
 use crate::types::document::RawValue;
 use crate::types::filter::Filter;
 use crate::types::{AttributeType, DistanceMetric, NamespaceSchema, ScalarType, VectorElement};
@@ -38,19 +38,7 @@ fn near(attribute: &str, values: &[f64], exact: bool) -> RankBy {
 }
 
 fn ask(change: impl FnOnce(&mut Query)) -> Result<BoundQuery> {
-    let mut query = Query {
-        rank_by: near("v", &[1.0, 0.5], false),
-        limit: 10,
-        per: None,
-        offset: 0,
-        paging: Paging::Off,
-        filter: None,
-        include: Include::Nothing,
-        compute: Vec::new(),
-        distance_metric: None,
-        consistency: Consistency::Strong,
-        allow_degraded: false,
-    };
+    let mut query = Query::new(near("v", &[1.0, 0.5], false), 10);
     change(&mut query);
     bind(&query, &schema())
 }

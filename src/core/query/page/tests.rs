@@ -8,8 +8,7 @@ use crate::query::order::OrderTop;
 use crate::query::order::tests::{batch_of, cells, key, schema, text};
 use crate::query::reply::SubqueryResult;
 use crate::query::request::{
-    Aggregate, Consistency, Fold, GroupBy, Include, LimitPer, OrderKey, Paging, Query, RankBy,
-    ScoreExpr,
+    Aggregate, Fold, GroupBy, Include, LimitPer, OrderKey, Paging, Query, RankBy, ScoreExpr,
 };
 use crate::query::{BoundQuery, BoundRank, BoundTotals, Totals, bind};
 use crate::types::filter::Filter;
@@ -17,17 +16,8 @@ use crate::types::{ScalarType, Value};
 
 fn asked(keys: &[OrderKey], limit: usize, paging: Paging) -> Query {
     Query {
-        rank_by: RankBy::Order(keys.to_vec()),
-        limit,
-        per: None,
-        offset: 0,
         paging,
-        filter: None,
-        include: Include::Nothing,
-        compute: Vec::new(),
-        distance_metric: None,
-        consistency: Consistency::Strong,
-        allow_degraded: false,
+        ..Query::new(RankBy::Order(keys.to_vec()), limit)
     }
 }
 

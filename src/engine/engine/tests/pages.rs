@@ -15,7 +15,7 @@ fn page(query: Query, limit: usize, cursor: Option<Cursor>) -> QueryRequest {
         Some(cursor) => Paging::After(Arc::clone(&cursor.place)),
     };
     QueryRequest {
-        as_of: cursor.map(|cursor| cursor.as_of()),
+        as_of: cursor.map(|cursor| cursor.as_of().into()),
         ..QueryRequest::from(Query {
             limit,
             paging,
@@ -26,10 +26,13 @@ fn page(query: Query, limit: usize, cursor: Option<Cursor>) -> QueryRequest {
 
 fn at(query: Query, seq: WalSeq) -> QueryRequest {
     QueryRequest {
-        as_of: Some(AsOf {
-            seq,
-            namespace: None,
-        }),
+        as_of: Some(
+            AsOf {
+                seq,
+                namespace: None,
+            }
+            .into(),
+        ),
         ..QueryRequest::from(query)
     }
 }
@@ -103,7 +106,7 @@ async fn pages_of_groups_are_of_one_state() {
     let engine = engine_on(memory(), 1);
     library(&engine).await;
     let ask = |limit, cursor: Option<Cursor>, paging| QueryRequest {
-        as_of: cursor.map(|cursor| cursor.as_of()),
+        as_of: cursor.map(|cursor| cursor.as_of().into()),
         asks: vec![Subquery::Totals(Aggregate {
             offset: 0,
             folds: vec![("n".to_owned(), Fold::Count)],

@@ -84,7 +84,7 @@ pub(crate) struct NodeState {
     pub(crate) quarantine: Quarantine,
     pub(crate) unreadable: UnreadableNamespaces,
     pub(crate) options: EngineOptions,
-    /// Memory for the runs of bulk loads.
+    /// Memory for the runs of bulk loads, and for copies, merges and undos.
     pub(crate) bulk: MemoryBudget,
     /// Query permits.
     pub(crate) admission: Admission,

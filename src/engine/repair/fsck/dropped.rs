@@ -45,8 +45,9 @@ impl Checker<'_> {
     async fn remains(&mut self, id: NamespaceId, tombstone: &str) -> Result<()> {
         let genesis = path::genesis(id);
         let listed = self.bucket.list(&path::all_of(id), None, None).await?;
+        let pinned = self.pinned(id).await?;
         for object in listed {
-            if object.key != genesis && object.key != tombstone {
+            if object.key != genesis && object.key != tombstone && !pinned.contains(&object.key) {
                 let (object, bytes) = (object.key, object.size_bytes);
                 self.report(Finding::Orphan { object, bytes });
             }

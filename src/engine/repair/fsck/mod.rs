@@ -8,6 +8,7 @@ mod dropped;
 mod markers;
 mod names;
 mod objects;
+mod pins;
 mod repair;
 mod survey;
 #[cfg(test)]
@@ -317,12 +318,12 @@ impl Checker<'_> {
         match self.decoded(&genesis, record::decode::<Genesis>).await? {
             None => self.missing(&genesis, named_by),
             Some(Err(error)) => self.damaged(&genesis, &error),
-            Some(Ok(Genesis::Created { name: born })) if born != name.as_str() => {
+            Some(Ok(born)) if born.name() != name.as_str() => {
                 let error = corrupt(
                     named_by,
                     "name",
                     name,
-                    format_args!("the birth record of `{born}`"),
+                    format_args!("the birth record of `{}`", born.name()),
                 );
                 // One of the two is misplaced, but there is no telling which.
                 self.damaged(named_by, &error);
@@ -334,7 +335,7 @@ impl Checker<'_> {
             crate::format::manifest::decode(key, None, bytes).map(drop)
         })
         .await?;
-        let survey = self.settled(id).await?;
+        let mut survey = self.settled(id).await?;
         for finding in &survey.findings {
             self.report(finding.clone());
         }
@@ -356,6 +357,8 @@ impl Checker<'_> {
         }
         // Without the newest state, nothing can be called an orphan.
         if survey.newest.is_some() {
+            self.own_pin(id, &survey).await?;
+            survey.references.add_pinned(self.pinned(id).await?);
             self.strays(id, &survey).await?;
         }
         Ok(())

@@ -275,10 +275,7 @@ impl Repairer<'_> {
         let bucket: &dyn Bucket = &*self.catalog.shared.bucket;
         let found = bucket.get(&genesis).await?.into_bytes();
         let born = found.and_then(|bytes| record::decode::<Genesis>(&genesis, &bytes).ok());
-        let name = match born {
-            Some(Genesis::Created { name }) => NamespaceName::parse(&name).ok(),
-            _ => None,
-        };
+        let name = born.and_then(|born| NamespaceName::parse(born.name()).ok());
         self.names.insert(genesis, name.clone());
         Ok(name)
     }

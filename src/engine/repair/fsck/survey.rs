@@ -24,6 +24,8 @@ pub(super) struct Survey {
     pub(super) needed: References,
     /// Findings on manifests and slots. The caller reports them, so that a retried attempt reports nothing.
     pub(super) findings: Vec<Finding>,
+    /// The readable manifests with their keys, newest first.
+    manifests: Vec<(String, State)>,
     /// Slots that were read.
     seen: BTreeMap<SlotName, WalSeq>,
 }
@@ -32,6 +34,35 @@ impl Survey {
     /// Whether only unpinned historical states reference an object.
     pub(super) fn is_past(&self, object: &str) -> bool {
         self.newest.is_some() && self.references.contains(object) && !self.needed.contains(object)
+    }
+
+    /// Adds the manifests that `newest` holds to the needed ones. Returns `false` if one was not listed, except on the last attempt.
+    fn add_snapshots(&mut self, id: NamespaceId, newest: &State, last: bool) -> bool {
+        for (key, state) in self
+            .manifests
+            .iter()
+            .filter(|(_, state)| newest.is_pinned(state.seq))
+        {
+            // Any error was already reported.
+            let _ = self.needed.add_state(key, state);
+        }
+        for (name, snapshot) in newest.snapshots.iter() {
+            let object = path::manifest(id, snapshot.manifest);
+            let is_damaged = |finding: &Finding| matches!(finding, Finding::Damaged { object: key, .. } if *key == object);
+            if self.manifests.iter().any(|(key, _)| *key == object)
+                || self.findings.iter().any(is_damaged)
+            {
+                continue;
+            }
+            if !last {
+                return false;
+            }
+            self.findings.push(Finding::Missing {
+                object,
+                needed_by: format!("snapshot `{name}`"),
+            });
+        }
+        true
     }
 
     fn damaged(&mut self, object: &str, error: &Error) {
@@ -75,6 +106,9 @@ impl Checker<'_> {
         let needs = newest.as_ref().unwrap_or(&known);
         // Any error was already reported.
         let _ = survey.needed.add_state("the newest state", needs);
+        if !survey.add_snapshots(id, needs, last) {
+            return Ok(None);
+        }
         match self.log(id).anchor_holds(anchor).await {
             Ok(true) => survey.newest = newest,
             Ok(false) if !last => return Ok(None),
@@ -113,6 +147,7 @@ impl Checker<'_> {
             .list(&path::manifest_prefix(id), None, None)
             .await?;
         let mut newest: Option<State> = None;
+        let mut manifests = Vec::new();
         for object in &listed {
             let key = &object.key;
             let decode = |key: &str, bytes: &[u8]| {
@@ -130,13 +165,13 @@ impl Checker<'_> {
             if let Err(error) = survey.references.add_state(key, &state) {
                 survey.damaged(key, &error);
             }
-            let pins = newest.as_ref().map(|newest: &State| newest.pins.values());
-            if pins.is_some_and(|mut pins| pins.any(|pin| pin.at == state.seq)) {
-                // Any error was already reported.
-                let _ = survey.needed.add_state(key, &state);
-            }
+            manifests.push((key.clone(), state.clone()));
             let is_end = state.life == Lifecycle::Reaped;
-            if !is_end && !self.slots_of(id, key, &state, last, survey).await? {
+            // A snapshot ignores its manifest's tail, which may be truncated.
+            let is_snapshot = newest
+                .as_ref()
+                .is_some_and(|newest| newest.has_snapshot_of(state.seq));
+            if !is_end && !is_snapshot && !self.slots_of(id, key, &state, last, survey).await? {
                 return Ok(None);
             }
             newest.get_or_insert(state);
@@ -144,6 +179,7 @@ impl Checker<'_> {
                 break;
             }
         }
+        survey.manifests = manifests;
         Ok(match (newest, survey.findings.is_empty()) {
             (Some(newest), _) => Some(newest),
             (None, true) => Some(State::initial(Rotation::default())),
@@ -239,7 +275,10 @@ impl Checker<'_> {
             if applied == ApplyOutcome::Effective
                 && matches!(
                     slot.entry,
-                    Entry::Flush { .. } | Entry::Compact { .. } | Entry::IndexBuild { .. }
+                    Entry::Flush { .. }
+                        | Entry::Compact { .. }
+                        | Entry::IndexBuild { .. }
+                        | Entry::Restore { .. }
                 )
                 && let Err(error) = survey.references.add_state(&key, &state)
             {

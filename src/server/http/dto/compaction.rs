@@ -159,41 +159,6 @@ impl From<&CompactionReport> for CompactionReply {
     }
 }
 
-/// An operation that continues in the background.
-#[derive(Serialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Accepted"))]
-pub(in crate::http) struct OperationHandle {
-    /// Always `running`.
-    #[cfg_attr(test, schemars(extend("enum" = ["running"])))]
-    pub(in crate::http) status: OperationState,
-    /// The token for polling the operation.
-    pub(in crate::http) token: String,
-}
-
-/// The status of a background operation.
-#[derive(Serialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub(in crate::http) struct OperationStatus {
-    /// The end time in RFC 3339 format, once finished.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(in crate::http) finish_time: Option<String>,
-    /// The result, once finished.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(in crate::http) result: Option<CompactionReply>,
-    /// The start time in RFC 3339 format.
-    pub(in crate::http) start_time: String,
-    pub(in crate::http) status: OperationState,
-}
-
-/// The state of an operation.
-#[derive(Serialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
-#[serde(rename_all = "lowercase")]
-pub(in crate::http) enum OperationState {
-    Running,
-    Finished,
-}
-
 /// A namespace's effective compaction settings.
 #[derive(Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]

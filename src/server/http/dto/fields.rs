@@ -25,6 +25,12 @@ impl<'a, T: FromJson<'a>> FromJson<'a> for Option<T> {
     }
 }
 
+impl FromJson<'_> for String {
+    fn from_json(path: &str, value: &Value) -> Result<Self> {
+        <&str>::from_json(path, value).map(str::to_owned)
+    }
+}
+
 /// A field of an [`Object`]; its default stands for absent.
 pub(super) trait Field<'a>: Default {
     fn fill(&mut self, path: Cow<'static, str>, value: &'a Value) -> Result<()>;

@@ -3,8 +3,9 @@
 use serde_json::Value;
 
 use super::common::{Keyword, VectorEncoding};
-use super::fields::{Explicit, FromJson, Object, Optional, as_object, object, required};
-use super::json::{clip, invalid, unknown_field, unknown_variant, unsupported};
+use super::fields::{FromJson, Object, Optional, as_object, object, required};
+use super::json::{clip, invalid, unknown_variant};
+use super::point::PointExpr;
 use crate::error::Result;
 use crate::query::plan::Plan;
 use crate::query::request::Consistency;
@@ -18,7 +19,9 @@ object! {
         /// The required freshness. Defaults to strong consistency.
         pub(super) consistency: Optional<'a, ReadConsistency>,
         /// Reads a historical state instead of the current one.
-        pub(super) as_of: Optional<'a, AsOfSeq>,
+        pub(super) as_of: Optional<'a, PointExpr>,
+        /// Returns only the rows that were added, changed or left since this state; without `rank_by`, all changes (extension).
+        pub(super) since: Optional<'a, PointExpr>,
         /// The encoding of returned vectors. Defaults to `float`.
         pub(super) vector_encoding: Optional<'a, Keyword<VectorEncoding>>,
         /// Whether to return nested attributes under their paths, such as `address.city`, instead of as objects.
@@ -47,37 +50,6 @@ impl FromJson<'_> for TargetRecall {
                 format!("expected 0.5 to 0.999, found {found}"),
             )),
         }
-    }
-}
-
-object! {
-    #[schemars(inline, extend("required" = ["seq"]))]
-    struct AsOfFields {
-        /// The sequence number of a commit, as returned by a write.
-        seq: Explicit<u64>,
-    }
-}
-
-/// A historical state of the namespace.
-#[cfg_attr(
-    test,
-    derive(schemars::JsonSchema),
-    schemars(rename = "AsOf", with = "AsOfFields")
-)]
-pub(super) struct AsOfSeq(pub(super) WalSeq);
-
-impl FromJson<'_> for AsOfSeq {
-    fn from_json(path: &str, value: &Value) -> Result<Self> {
-        let mut fields = AsOfFields::default();
-        for (name, value) in as_object(path, value, "a map")? {
-            if !fields.set(path, name, value)? {
-                return Err(match name.as_str() {
-                    "timestamp" | "snapshot" => unsupported(format!("`{path}.{name}`")),
-                    _ => unknown_field(name, &AsOfFields::names()),
-                });
-            }
-        }
-        Ok(Self(WalSeq(required(fields.seq.0, path, "seq")?)))
     }
 }
 

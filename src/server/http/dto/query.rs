@@ -8,13 +8,13 @@ use super::common::{BoolOr, VectorEncoding};
 use super::fields::{Object, given};
 use super::json::{invalid, parse_object};
 use super::multi::parse_multi;
-use super::options::{AsOfSeq, QueryOptions};
+use super::options::QueryOptions;
 use super::subquery::{CursorText, SingleQuery, reject_unknown};
 use super::views::RowFormat;
 use crate::error::Result;
 use crate::query::cursor::Cursor;
 use crate::query::reply::QueryResponse;
-use crate::query::request::{AsOf, Consistency, Paging, QueryRequest};
+use crate::query::request::{Consistency, Paging, Point, QueryRequest};
 use crate::runtime::Meter;
 
 /// The body of a query.
@@ -26,6 +26,8 @@ pub(in crate::http) struct QueryBody {
     pub(in crate::http) form: AnswerForm,
     /// Whether the namespace is evicted from the cache first.
     pub(in crate::http) disable_cache: bool,
+    /// Whether a change feed goes on after its last page.
+    pub(in crate::http) follows: bool,
 }
 
 /// The format of a query response.
@@ -65,9 +67,17 @@ pub(super) fn query_of(entries: &Map<String, Value>) -> Result<QueryBody> {
     let consistency = options.consistency.get()?;
     let consistency = consistency.map_or(Consistency::Strong, |level| level.0);
     let allow_degraded = options.allow_degraded.get()?.unwrap_or(false);
-    let page = parse_paging(&query)?;
-    let as_of = parse_as_of(options, page.cursor.as_ref())?;
     let is_multi = given(entries, "queries").is_some();
+    let is_feed = query.is_feed() && !is_multi;
+    let page = parse_paging(&query, is_feed)?;
+    let as_of = parse_as_of(options, page.cursor.as_ref(), is_feed)?;
+    let follows = query.follow.get()?.unwrap_or(false);
+    if follows && (!is_feed || options.as_of.is_set()) {
+        return Err(invalid(
+            "follow",
+            "needs a change feed: `since` without `rank_by` and `as_of`",
+        ));
+    }
     let (asks, fuse) = if is_multi {
         parse_multi(entries, consistency, allow_degraded)?
     } else {
@@ -76,6 +86,7 @@ pub(super) fn query_of(entries: &Map<String, Value>) -> Result<QueryBody> {
         (vec![subquery], None)
     };
     Ok(QueryBody {
+        follows,
         disable_cache: query.disable_cache.get()?.unwrap_or(false),
         form: AnswerForm {
             encoding: options
@@ -93,6 +104,7 @@ pub(super) fn query_of(entries: &Map<String, Value>) -> Result<QueryBody> {
             explain_rows: options.explain.get()?.unwrap_or(false),
             consistency,
             as_of,
+            since: options.since.get()?.map(|since| since.0),
             allow_degraded,
             plan: options.plan.get()?.map(|plan| plan.0),
             target_recall: options.target_recall.get()?.map(|recall| recall.0),
@@ -120,10 +132,10 @@ impl PageRequest {
 }
 
 /// Parses `cursor`; `true` or a string enables pagination.
-fn parse_paging(query: &SingleQuery<'_>) -> Result<PageRequest> {
+fn parse_paging(query: &SingleQuery<'_>, is_feed: bool) -> Result<PageRequest> {
     let cursor = match query.cursor.get()? {
-        None | Some(BoolOr::Bool(false)) => return Ok(PageRequest::default()),
-        Some(BoolOr::Bool(true)) => None,
+        None | Some(BoolOr::Bool(false)) if !is_feed => return Ok(PageRequest::default()),
+        None | Some(BoolOr::Bool(_)) => None,
         Some(BoolOr::Value(CursorText(text))) => Some(text),
     };
     let pages_of = query.fingerprint();
@@ -136,17 +148,18 @@ fn parse_paging(query: &SingleQuery<'_>) -> Result<PageRequest> {
     })
 }
 
-/// Parses `as_of`; a cursor carries its own.
-fn parse_as_of(options: &QueryOptions<'_>, cursor: Option<&Cursor>) -> Result<Option<AsOf>> {
+/// Parses `as_of`; a cursor carries its own. Later pages of a feed repeat the whole first request.
+fn parse_as_of(
+    options: &QueryOptions<'_>,
+    cursor: Option<&Cursor>,
+    is_feed: bool,
+) -> Result<Option<Point>> {
     match cursor {
-        Some(_) if options.as_of.is_set() => Err(invalid(
+        Some(_) if options.as_of.is_set() && !is_feed => Err(invalid(
             "as_of",
             "not expected with `cursor`, which already fixes the seq",
         )),
-        Some(cursor) => Ok(Some(cursor.as_of())),
-        None => Ok(options.as_of.get()?.map(|AsOfSeq(seq)| AsOf {
-            seq,
-            namespace: None,
-        })),
+        Some(cursor) => Ok(Some(cursor.as_of().into())),
+        None => Ok(options.as_of.get()?.map(|as_of| as_of.0)),
     }
 }

@@ -71,6 +71,7 @@ pub(in crate::http) fn parse_recall(body: &[u8], seed: u64, meter: &Meter) -> Re
         target_recall: query.target_recall.get()?.map(|recall| recall.0),
         consistency: Consistency::Strong,
         as_of: None,
+        since: None,
         allow_degraded: false,
     })
 }

@@ -2,6 +2,7 @@
 
 use serde::Serialize;
 
+use super::point::Position;
 use super::query::AnswerForm;
 use super::search::SearchReply;
 use super::views::{GroupsView, Rows, TotalsView};
@@ -28,6 +29,9 @@ pub(in crate::http) struct QueryReply<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schemars(extend("nullable" = true)))]
     next_cursor: Option<Option<String>>,
+    /// The `since` of the next request, on the last page of a query with `since`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    next_since: Option<Position>,
     billing: QueryBilling,
     performance: Performance,
     /// Present if `allow_degraded` caused segments to be skipped.
@@ -238,6 +242,7 @@ impl<'a> QueryReply<'a> {
             next_cursor: form
                 .pages_of
                 .map(|query| next.map(|next| next.to_text(query))),
+            next_since: answers.next_since.map(Position::from),
             billing: QueryBilling {
                 billable_logical_bytes_queried: answers.coverage.bytes_total.max(BILLED_BYTES_MIN),
                 billable_logical_bytes_returned: answers.found.iter().map(found_bytes).sum(),
@@ -295,6 +300,7 @@ fn row_bytes(row: &Row) -> u64 {
 fn computed_bytes(computed: &ComputedValue) -> u64 {
     match computed {
         ComputedValue::Dist(_) => 8,
+        ComputedValue::Change(_) => 0,
         ComputedValue::Fragments(fragments) => {
             fragments.iter().map(|one| one.text.len() as u64).sum()
         }

@@ -18,6 +18,9 @@ use crate::query::search::SearchQuery;
 use crate::types::DistanceMetric;
 use crate::types::limits::QUERY_LIMIT_MAX;
 
+/// The default page size of a change feed.
+const FEED_ROWS: usize = 1_000;
+
 object! {
     /// A query for ranked rows, or for aggregates over rows.
     #[schemars(rename = "Query")]
@@ -50,6 +53,8 @@ object! {
         distance_metric: Optional<'a, Keyword<DistanceMetric>>,
         /// Paginates over a fixed state: true for the first page, then the previous page's `next_cursor`.
         pub(super) cursor: Optional<'a, BoolOr<CursorText<'a>>>,
+        /// Whether a change feed that is streamed as events stays open and sends later changes (extension).
+        pub(super) follow: Optional<'a, bool>,
         /// Whether to evict the namespace from the cache first, to benchmark cold queries.
         pub(super) disable_cache: Optional<'a, bool>,
         ..pub(super) options: QueryOptions<'a>,
@@ -97,13 +102,29 @@ impl<'a> SingleQuery<'a> {
             self.aggregate_by.raw(),
             self.group_by.raw(),
         ];
-        // Appended only if set, so that cursors of queries without it stay valid.
+        // Appended only if set, so that cursors of queries without them stay valid.
         let fields: Vec<_> = fields
             .into_iter()
             .chain(self.search.raw().filter(|_| self.search.is_set()).map(Some))
+            .chain(
+                self.options
+                    .since
+                    .raw()
+                    .filter(|_| self.options.since.is_set())
+                    .map(Some),
+            )
             .collect();
         // Serializing parsed JSON cannot fail.
         xxhash_rust::xxh3::xxh3_64(&serde_json::to_vec(&fields).unwrap_or_default())
+    }
+
+    /// Whether the query is a change feed, which is always paginated.
+    pub(super) fn is_feed(&self) -> bool {
+        self.options.since.is_set()
+            && !(self.rank_by.is_set()
+                || self.search.is_set()
+                || self.facets.is_set()
+                || self.aggregate_by.is_set())
     }
 
     /// Builds the engine's subquery. Errors: `Malformed` for wrong shapes, `InvalidRequest` for invalid values or combinations.
@@ -220,7 +241,12 @@ impl<'a> SingleQuery<'a> {
 
     fn ranking(&self) -> Result<RankBy> {
         match (self.rank_by.get()?, self.filters.is_set()) {
-            (None, has_filter) if has_filter || self.search.is_set() || self.facets.is_set() => {
+            (None, has_filter)
+                if has_filter
+                    || self.options.since.is_set()
+                    || self.search.is_set()
+                    || self.facets.is_set() =>
+            {
                 Ok(RankBy::Id)
             }
             (None, _) => Err(Error::invalid(
@@ -245,6 +271,7 @@ impl<'a> SingleQuery<'a> {
     fn window(&self) -> Result<(Limit<'a>, usize)> {
         let limit = self
             .limit()?
+            .or_else(|| self.is_feed().then(|| RowCount(FEED_ROWS).into()))
             .ok_or_else(|| Error::invalid("missing `limit` (or `top_k`)"))?;
         let offset = self.offset.get()?.unwrap_or(0);
         if offset.saturating_add(limit.total) > QUERY_LIMIT_MAX {

@@ -80,6 +80,7 @@ impl Serialize for RowView<'_> {
         for (name, computed) in &self.row.computed {
             match computed {
                 ComputedValue::Dist(dist) => map.serialize_entry(&**name, &DistView(*dist))?,
+                ComputedValue::Change(change) => map.serialize_entry(&**name, change.name())?,
                 ComputedValue::Fragments(fragments) => {
                     let fragments: Vec<Json> = fragments.iter().map(fragment_view).collect();
                     map.serialize_entry(&**name, &fragments)?;

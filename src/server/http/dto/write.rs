@@ -9,6 +9,7 @@ use serde_json::Value;
 use super::by_filter::FilterPatch;
 use super::common::{FilterExpr, Keyword, Ttl};
 use super::condition::ConditionExpr;
+use super::copy::{BranchSource, CopySource, Fork, NameOr};
 use super::fields::{Object, object};
 use super::json::{self, KeySet, Name, Scope, Step, unknown_field, unknown_field_for, unsupported};
 use super::other_names;
@@ -47,6 +48,10 @@ object! {
         return_affected_ids: Option<bool>,
         /// The lifetime of upserted and patched documents without `$ttl_seconds` or `$expires_at` (extension).
         ttl_seconds: Option<Ttl>,
+        /// Creates the namespace as a copy of another. Excludes all other fields.
+        copy_from_namespace: Option<NameOr<CopySource>>,
+        /// Creates the namespace as a branch of another, without copying data. Excludes all other fields.
+        branch_from_namespace: Option<NameOr<BranchSource>>,
         /// Has no effect: backpressure always applies.
         disable_backpressure: Option<bool>,
         @streamed {
@@ -69,13 +74,18 @@ object! {
     }
 }
 
+const COPY: &str = "copy_from_namespace";
+const BRANCH: &str = "branch_from_namespace";
+
 /// API fields that this version rejects as unsupported.
-const UNSUPPORTED: [&str; 4] = [
-    "copy_from_namespace",
-    "branch_from_namespace",
-    "encryption",
-    "sharding",
-];
+const UNSUPPORTED: [&str; 2] = ["encryption", "sharding"];
+
+/// The request in the body of a write.
+#[derive(Debug)]
+pub(in crate::http) enum WriteBody {
+    Batch(Box<WriteBatch>),
+    Fork(Fork),
+}
 
 type ParseResult<T, E> = std::result::Result<T, E>;
 
@@ -83,7 +93,7 @@ type ParseResult<T, E> = std::result::Result<T, E>;
 ///
 /// Rows bypass the JSON tree, so vectors are parsed into their final buffers. Errors: `InvalidRequest` for invalid JSON, invalid
 /// values or unsupported features; `Malformed` for a wrong shape; the meter's error if memory is short.
-pub(in crate::http) fn parse_write(body: &[u8], meter: &Meter) -> Result<WriteBatch> {
+pub(in crate::http) fn parse_write(body: &[u8], meter: &Meter) -> Result<WriteBody> {
     let scope = Scope::new(meter);
     // Separate interners: duplicate names are detected by row index, which restarts for each operation.
     let (upserted, patched) = (Names::default(), Names::default());
@@ -97,8 +107,44 @@ pub(in crate::http) fn parse_write(body: &[u8], meter: &Meter) -> Result<WriteBa
         upserts: rows(&upserted),
         patches: rows(&patched),
     };
-    let fields = json::parse(body, &scope, reader)?;
-    into_batch(fields, body.len())
+    let mut fields = json::parse(body, &scope, reader)?;
+    let (name, fork) = match (
+        fields.copy_from_namespace.take(),
+        fields.branch_from_namespace.take(),
+    ) {
+        (None, None) => return Ok(WriteBody::Batch(Box::new(into_batch(fields, body.len())?))),
+        (Some(copy), None) => (COPY, Fork::Copy(copy.into_copy(COPY)?)),
+        (None, Some(branch)) => (BRANCH, Fork::Branch(branch.into_name(BRANCH)?)),
+        (Some(_), Some(_)) => {
+            return Err(Error::invalid(format!(
+                "expected `{COPY}` or `{BRANCH}`, found both"
+            )));
+        }
+    };
+    match fields.changes_anything() {
+        true => Err(Error::invalid(format!(
+            "`{name}` cannot be combined with documents or a schema: send them in a second write"
+        ))),
+        false => Ok(WriteBody::Fork(fork)),
+    }
+}
+
+impl Write {
+    fn changes_anything(&self) -> bool {
+        let documents = [
+            &self.upsert_rows,
+            &self.upsert_columns,
+            &self.patch_rows,
+            &self.patch_columns,
+        ];
+        documents.iter().any(|documents| documents.is_some())
+            || self.deletes.is_some()
+            || self.delete_by_filter.is_some()
+            || self.patch_by_filter.is_some()
+            || self.schema.is_some()
+            || self.distance_metric.is_some()
+            || self.ttl_seconds.is_some()
+    }
 }
 
 /// Builds the batch and validates constraints across fields.
@@ -264,7 +310,6 @@ fn reject_unsupported(name: &str, value: &Value) -> Result<()> {
     match name {
         _ if value.is_null() => Ok(()),
         "encryption" if *value == serde_json::json!({"mode": "default"}) => Ok(()),
-        "copy_from_namespace" | "branch_from_namespace" => Err(Error::not_supported(name)),
         _ => Err(unsupported(format!("`{name}`"))),
     }
 }

@@ -1,9 +1,12 @@
 //! The response to a write.
 
+use std::sync::LazyLock;
+
 use serde::Serialize;
 
 use super::reply::QueryBilling;
 use super::views::IdView;
+use crate::engine::CopyReport;
 use crate::error::Result;
 use crate::types::document::WriteOutcome;
 
@@ -71,12 +74,31 @@ pub(in crate::http) fn encode_write(
     conditional: bool,
     elapsed_ms: u64,
 ) -> Result<Vec<u8>> {
+    super::reply::encode(&reply_of(outcome, conditional, elapsed_ms))
+}
+
+/// The response to a branch or copy.
+pub(in crate::http) fn copy_reply(report: &CopyReport, elapsed_ms: u64) -> WriteReply<'static> {
+    static NOTHING: LazyLock<WriteOutcome> = LazyLock::new(WriteOutcome::default);
+    WriteReply {
+        message: "namespace cloned".to_owned(),
+        rows_affected: report.rows,
+        seq: report.seq.0,
+        billing: WriteBilling {
+            billable_logical_bytes_written: report.copied_bytes,
+            query: None,
+        },
+        ..reply_of(&NOTHING, false, elapsed_ms)
+    }
+}
+
+fn reply_of(outcome: &WriteOutcome, conditional: bool, elapsed_ms: u64) -> WriteReply<'_> {
     let counts = [
         outcome.rows_upserted,
         outcome.rows_patched,
         outcome.rows_deleted,
     ];
-    super::reply::encode(&WriteReply {
+    WriteReply {
         status: "OK",
         message: message(counts),
         rows_affected: counts.into_iter().flatten().sum(),
@@ -95,7 +117,7 @@ pub(in crate::http) fn encode_write(
         performance: WritePerformance {
             server_total_ms: elapsed_ms.max(1),
         },
-    })
+    }
 }
 
 /// Summarizes the write: `documents upserted, patched and deleted`.

@@ -51,7 +51,7 @@ impl Builder {
             let name = json!({"type": "string", "pattern": "^[A-Za-z0-9._-]{1,128}$"});
             operation.parameter("path", "ns", &name);
         }
-        for name in ["token", "id"] {
+        for name in ["token", "id", "name"] {
             if path.contains(&format!("{{{name}}}")) {
                 operation.parameter("path", name, &json!({"type": "string"}));
             }

@@ -4,14 +4,19 @@ use serde_json::{Map, Value, json};
 
 use super::builder::Builder;
 use crate::http::dto::compaction::{
-    CompactionConfig, CompactionReply, CompactionUpdate, FlushReply, OperationHandle,
-    OperationStatus,
+    CompactionConfig, CompactionReply, CompactionUpdate, FlushReply,
 };
+use crate::http::dto::copy::CopySource;
 use crate::http::dto::documents::{Batch, BatchReply, CommitReply, ExpiryReply, ExpiryUpdate};
 use crate::http::dto::estimate::EstimateReply;
+use crate::http::dto::history::{
+    BackupReply, BackupRestore, Backups, CheckpointView, MergeReply, MergeRequest, NewBackup,
+    NewSnapshot, RestoreReply, SnapshotRestore, Snapshots, UndoReply, UndoRequest, VersionsReply,
+};
 use crate::http::dto::load::LoadReply;
 use crate::http::dto::multi::MultiQuery;
 use crate::http::dto::namespace::{Metadata, Namespaces, SchemaReply};
+use crate::http::dto::operation::{OperationHandle, OperationStatus};
 use crate::http::dto::recall::{RecallQuery, RecallReply};
 use crate::http::dto::reply::{PlanReply, QueryReply};
 use crate::http::dto::schema::SchemaUpdate;
@@ -39,7 +44,7 @@ pub(super) fn document() -> Value {
     api.route("get", NAMESPACES, "list", "Lists namespaces, sorted by name.")
         .query("prefix", text).query("cursor", text).query("page_size", &range(1, 1_000)).reply::<Namespaces>(200);
     api.route("post", NAMESPACE, "write", "Writes atomically; 200 means durable.")
-        .idempotent().body::<Write>().reply::<WriteReply>(200);
+        .idempotent().body::<Write>().reply::<WriteReply>(200).reply::<OperationHandle>(202);
     api.route("delete", NAMESPACE, "delete", "Deletes the namespace.").query("purge", flag).reply::<Status>(200);
     api.route("post", QUERY, "query", "Runs one query or several.")
         .body::<SingleQuery>().or::<MultiQuery>().reply::<QueryReply>(200);
@@ -91,8 +96,28 @@ pub(super) fn document() -> Value {
     api.route("post", COMPACT, "compact", "Merges segments and reclaims deleted rows (extension).")
         .query("wait_ms", &range(0, 30_000)).query("if_needed", flag)
         .reply::<CompactionReply>(200).reply::<OperationHandle>(202);
-    api.route("get", OPERATION, "operation", "Returns the status of a compaction that answered 202.")
+    api.route("get", OPERATION, "operation", "Returns the status of a copy, or of work that answered 202.")
         .reply::<OperationStatus>(200);
+    api.route("post", ASYNC, "startCopy", "Starts a copy into the namespace.").body::<CopySource>().reply::<OperationHandle>(200);
+    api.route("post", SNAPSHOTS, "createSnapshot", "Names the current state (extension).").body::<NewSnapshot>().reply::<CheckpointView>(200);
+    api.route("get", SNAPSHOTS, "snapshots", "Lists the snapshots (extension).").reply::<Snapshots>(200);
+    api.route("delete", SNAPSHOT, "deleteSnapshot", "Deletes a snapshot (extension).").reply::<Status>(200);
+    api.route("post", SNAPSHOT_RESTORE, "restoreSnapshot", "Restores a snapshot in place or as a branch (extension).")
+        .body::<SnapshotRestore>().reply::<RestoreReply>(200);
+    api.route("post", BACKUPS, "createBackup", "Copies the current state to a bucket (extension).")
+        .body::<NewBackup>().reply::<BackupReply>(200).reply::<OperationHandle>(202);
+    api.route("get", BACKUPS, "backups", "Lists the backups (extension).").query("destination_url", text).reply::<Backups>(200);
+    api.route("delete", BACKUP, "deleteBackup", "Deletes a backup (extension).").query("destination_url", text).reply::<Status>(200);
+    api.route("post", BACKUP_RESTORE, "restoreBackup", "Restores a backup in place or to a new namespace (extension).")
+        .body::<BackupRestore>().reply::<RestoreReply>(200).reply::<OperationHandle>(202);
+    api.route("get", BACKUP_VERIFY, "verifyBackup", "Compares the files of a backup with their hashes (extension).")
+        .query("destination_url", text).reply::<BackupReply>(200).reply::<OperationHandle>(202);
+    api.route("post", MERGE, "merge", "Applies the changes of a branch to its source (extension).")
+        .body::<MergeRequest>().reply::<MergeReply>(200).reply::<OperationHandle>(202);
+    api.route("post", UNDO, "undo", "Takes back writes and keeps later ones (extension).")
+        .body::<UndoRequest>().reply::<UndoReply>(200).reply::<OperationHandle>(202);
+    api.route("get", VERSIONS, "documentHistory", "Lists the recent writes of a document (extension).")
+        .query("limit", &range(1, 1_000)).query("since_seq", &json!({"type": "integer", "minimum": 0})).reply::<VersionsReply>(200);
     api.route("post", UNDELETE, "undelete", "Restores the last deleted namespace of this name (extension).")
         .reply::<Status>(200);
     api.route("get", COMPACTION, "compaction", "Returns the compaction settings (extension).").reply::<CompactionConfig>(200);

@@ -97,10 +97,13 @@ async fn files_of_states_of_the_past_stay_for_as_long_as_these_can_be_had() {
     let asked = |seed: u64| {
         let reader = keeping(&bucket, seed, 1_000, 0).0;
         let mut asked: crate::query::request::QueryRequest = from(1_915).into();
-        asked.as_of = Some(crate::query::request::AsOf {
-            seq,
-            namespace: None,
-        });
+        asked.as_of = Some(
+            crate::query::request::AsOf {
+                seq,
+                namespace: None,
+            }
+            .into(),
+        );
         async move { reader.query(&name(), &asked).await }
     };
     asked(2).await.expect("a state of the past");

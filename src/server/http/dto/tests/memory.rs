@@ -4,12 +4,12 @@ use std::mem::size_of;
 
 use serde_json::Value;
 
+use super::batch_of as parse_write;
 use super::meter;
 use crate::error::ErrorKind;
 use crate::http::dto::json::{parse_object, room};
 use crate::http::dto::query::parse_query;
 use crate::http::dto::schema::parse_schema_body;
-use crate::http::dto::write::parse_write;
 use crate::runtime::{MemoryBudget, Meter};
 use crate::types::document::{Document, RawValue, WriteBatch};
 

@@ -22,7 +22,14 @@ pub(super) fn meter() -> Meter {
 }
 
 fn parse_write(body: &[u8]) -> Result<WriteBatch> {
-    write::parse_write(body, &meter())
+    batch_of(body, &meter())
+}
+
+fn batch_of(body: &[u8], meter: &Meter) -> Result<WriteBatch> {
+    match write::parse_write(body, meter)? {
+        write::WriteBody::Batch(batch) => Ok(*batch),
+        other => panic!("expected a batch, found {other:?}"),
+    }
 }
 
 fn parse_query(body: &[u8]) -> Result<(Query, common::VectorEncoding)> {

@@ -219,9 +219,9 @@ fn write_malformed_is_refused_with_status_and_place() {
                 "expected a boolean",
             ),
             (
-                r#"{"copy_from_namespace":"x"}"#,
-                501,
-                "`copy_from_namespace` is not supported",
+                r#"{"copy_from_namespace":"x","deletes":[1]}"#,
+                400,
+                "`copy_from_namespace` cannot be combined",
             ),
             (r#"{"upsert_row":[]}"#, 400, "did you mean `upsert_rows`?"),
             (r#"{"zzz":1}"#, 400, "unknown field `zzz`"),

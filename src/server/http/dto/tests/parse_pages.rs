@@ -37,7 +37,7 @@ fn cursor_and_state_of_the_past_become_typed() {
         let body = parse(&next).expect("a next page");
         let place = Paging::After(cursor.place.clone());
         assert_eq!(body.asked.asks[0].paging(), &place);
-        assert_eq!(body.asked.as_of, Some(cursor.as_of()));
+        assert_eq!(body.asked.as_of, Some(cursor.as_of().into()));
         let other = next.replace("year", "yeah");
         let error = parse(&other).expect_err("another question");
         assert_eq!(error.code(), Code::CursorInvalid);
@@ -53,9 +53,12 @@ fn cursor_and_state_of_the_past_become_typed() {
         seq: WalSeq(12),
         namespace: None,
     };
-    assert_eq!(body.expect("valid").asked.as_of, Some(as_of));
+    assert_eq!(body.expect("valid").asked.as_of, Some(as_of.into()));
     let several = r#"{"queries":[{"rank_by":["id","asc"],"limit":3}],"as_of":{"seq":12}}"#;
-    assert_eq!(parse(several).expect("valid").asked.as_of, Some(as_of));
+    assert_eq!(
+        parse(several).expect("valid").asked.as_of,
+        Some(as_of.into())
+    );
 }
 
 #[test]
@@ -80,12 +83,8 @@ fn cursor_and_state_of_the_past_malformed_are_refused_with_status_and_place() {
         (r#""as_of":{}"#, 422, "missing field `seq`"),
         (r#""as_of":{"seq":-1}"#, 422, "as_of.seq"),
         (r#""as_of":{"seq":1,"seqs":2}"#, 400, "`seqs`"),
-        (
-            r#""as_of":{"timestamp":"2026-01-01"}"#,
-            400,
-            "`as_of.timestamp`",
-        ),
-        (r#""as_of":{"snapshot":"a"}"#, 400, "`as_of.snapshot`"),
+        (r#""as_of":{"timestamp":"noon"}"#, 400, "expected a time"),
+        (r#""as_of":{"snapshot":"a","seq":1}"#, 400, "only one of"),
         (both.as_str(), 400, "as_of"),
     ] {
         let body = with(rest);

@@ -1,0 +1,91 @@
+//! Documents as values by attribute name, which can be compared across schemas and namespaces.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use arrow_array::RecordBatch;
+
+use super::build::ColumnBuilder;
+use super::{cell, ids, layout};
+use crate::error::{Error, Result};
+use crate::types::{AttrId, DocId, IdKind, NamespaceSchema, Value};
+
+/// The attributes of a document as stored, system attributes included; never `Value::Null`.
+pub type Fields = BTreeMap<Arc<str>, Value>;
+
+/// Reads rows as [`Fields`] under the names of one schema.
+#[derive(Debug, Clone)]
+pub struct FieldReader(Arc<[(Arc<str>, AttrId)]>);
+
+impl FieldReader {
+    /// Creates a reader of all attributes of a schema.
+    pub fn new(schema: &NamespaceSchema) -> Self {
+        let attributes = schema.attributes.iter();
+        Self(
+            attributes
+                .map(|(name, attribute)| (name.as_str().into(), attribute.id))
+                .collect(),
+        )
+    }
+
+    /// The attributes that it reads.
+    pub fn attrs(&self) -> Vec<AttrId> {
+        self.0.iter().map(|(_, attr)| *attr).collect()
+    }
+
+    /// Reads one row.
+    pub fn read(&self, batch: &RecordBatch, row: usize) -> Fields {
+        let values = self
+            .0
+            .iter()
+            .map(|(name, attr)| (name, cell::value_at(batch, *attr, row)));
+        values
+            .filter(|(_, value)| *value != Value::Null)
+            .map(|(name, value)| (Arc::clone(name), value))
+            .collect()
+    }
+}
+
+/// The approximate memory of a document, and an upper bound of its logical size.
+pub fn fields_bytes(fields: &Fields) -> usize {
+    fields.values().map(value_bytes).sum()
+}
+
+fn value_bytes(value: &Value) -> usize {
+    let owned = match value {
+        Value::String(text) => text.len(),
+        Value::Bytes(bytes) => bytes.len(),
+        Value::Vector(numbers) => size_of_val(&numbers[..]),
+        Value::Array(items) => items.iter().map(value_bytes).sum(),
+        Value::Sparse(entries) => entries
+            .iter()
+            .map(|entry| size_of_val(entry) + entry.0.len())
+            .sum(),
+        Value::Null
+        | Value::Bool(_)
+        | Value::Int(_)
+        | Value::Uint(_)
+        | Value::Float(_)
+        | Value::Datetime(_)
+        | Value::Uuid(_) => 0,
+    };
+    size_of::<Value>() + owned
+}
+
+/// Builds the rows of documents. Fields that `schema` lacks are left out. Errors: `Internal` for a value of another type.
+pub fn of_fields(schema: &NamespaceSchema, documents: &[(&DocId, &Fields)]) -> Result<RecordBatch> {
+    let all_ids: Vec<DocId> = documents.iter().map(|(id, _)| DocId::clone(id)).collect();
+    let mut columns = vec![ids::id_array(
+        schema.id_kind.unwrap_or(IdKind::Uint),
+        &all_ids,
+    )?];
+    for (name, attribute) in layout::attributes_in_order(schema) {
+        let mut column = ColumnBuilder::new(attribute.kind, documents.len());
+        for (_, fields) in documents {
+            column.push(fields.get(name).unwrap_or(&Value::Null))?;
+        }
+        columns.push(column.finish()?);
+    }
+    RecordBatch::try_new(layout::arrow_schema(schema), columns)
+        .map_err(|error| Error::internal("cannot build rows of documents").with_source(error))
+}

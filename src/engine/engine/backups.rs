@@ -1,0 +1,264 @@
+//! Calls for backups, and their schedule. A `url` of `None` is the default destination of the settings.
+
+use std::sync::Arc;
+
+use super::Engine;
+use crate::error::{Code, Result};
+use crate::format::backup::Backup;
+use crate::history::backup::{BackupReport, Repository};
+use crate::history::{self, Access, CopyReport, Source};
+use crate::runtime::clock::within_ms;
+use crate::telemetry::metrics::BackupOperation;
+use crate::types::id::validate_name;
+use crate::types::{NamespaceName, Timestamp};
+
+/// The prefix of the names of scheduled backups, which alone are pruned.
+const SCHEDULED: &str = "auto-";
+/// Names per listing of a scheduled run.
+const NAMES_A_PAGE: usize = 500;
+/// A scheduled run begins at a random point in this fraction of its interval, so that one server usually does the work.
+const JITTER_ONE_IN: u64 = 10;
+
+impl Engine {
+    /// Backs up all writes acknowledged before this call. Unless `is_full`, copies only the files that the previous backup lacks.
+    ///
+    /// Errors: `Conflict` if the name is taken; `NotFound`, `InvalidRequest`, `Corrupted`, `Unavailable`, `OutcomeUnknown`. Cancel
+    /// safe: a started backup continues.
+    pub async fn create_backup(
+        &self,
+        name: &NamespaceName,
+        backup: &str,
+        url: Option<&str>,
+        is_full: bool,
+    ) -> Result<BackupReport> {
+        let created = async {
+            validate_name("backup", backup)?;
+            // A request for a missing namespace must not create a directory.
+            self.live(name).await?;
+            let repository = Arc::new(self.repository(name, url, Access::Write).await?);
+            let create = |namespace| {
+                let (repository, backup) = (Arc::clone(&repository), backup.to_owned());
+                async move { repository.create(&namespace, &backup, is_full).await }
+            };
+            self.with_namespace(name, create).await
+        };
+        self.count_backup(BackupOperation::Create, created.await)
+    }
+
+    /// Lists the backups of a name, oldest first, whether or not the namespace exists. Errors: `Unavailable`; `Corrupted`.
+    pub async fn backups(
+        &self,
+        name: &NamespaceName,
+        url: Option<&str>,
+    ) -> Result<Vec<(String, Backup)>> {
+        match self.repository(name, url, Access::Read).await {
+            // The default directory appears with the first backup.
+            Err(error) if url.is_none() && error.code() == Code::ObjectNotFound => Ok(Vec::new()),
+            repository => repository?.list().await,
+        }
+    }
+
+    /// Compares every file of a backup with its hash. Errors: `NotFound`; `Corrupted` naming a file; `Unavailable`. Cancel safe.
+    pub async fn verify_backup(
+        &self,
+        name: &NamespaceName,
+        backup: &str,
+        url: Option<&str>,
+    ) -> Result<Backup> {
+        let verified = async {
+            validate_name("backup", backup)?;
+            Box::pin(
+                self.repository(name, url, Access::Read)
+                    .await?
+                    .verify(backup),
+            )
+            .await
+        };
+        self.count_backup(BackupOperation::Verify, verified.await)
+    }
+
+    /// Deletes a backup and the files that no other shares. Errors: `NotFound`, `Unavailable`, `OutcomeUnknown`. Cancel safe.
+    pub async fn delete_backup(
+        &self,
+        name: &NamespaceName,
+        backup: &str,
+        url: Option<&str>,
+    ) -> Result<()> {
+        let deleted = async {
+            validate_name("backup", backup)?;
+            let (repository, backup) = (
+                self.repository(name, url, Access::Read).await?,
+                backup.to_owned(),
+            );
+            self.detach(async move { repository.delete(&backup).await })
+                .await
+        };
+        self.count_backup(BackupOperation::Delete, deleted.await)
+    }
+
+    /// Restores a backup as the new namespace `target`; or under its own name, replacing any documents there in one commit.
+    ///
+    /// Errors: `NotFound` for the backup; `Conflict` if `target` exists; `Corrupted` naming a file; as `write`. Cancel safe.
+    pub async fn restore_backup(
+        &self,
+        name: &NamespaceName,
+        backup: &str,
+        url: Option<&str>,
+        target: Option<&NamespaceName>,
+    ) -> Result<CopyReport> {
+        let restored = async {
+            validate_name("backup", backup)?;
+            let (_, capture) = self
+                .repository(name, url, Access::Read)
+                .await?
+                .open(backup)
+                .await?;
+            let (source, target) = (Source::Backup(capture), target.unwrap_or(name).clone());
+            let existing = match target == *name {
+                true => self.live(name).await.map(Some),
+                false => Ok(None),
+            };
+            let catalog = Arc::clone(&self.catalog);
+            match existing {
+                Ok(Some(namespace)) => {
+                    self.detach(async move { history::copy_over(&namespace, &source).await })
+                        .await
+                }
+                Err(error) if error.code() != Code::NamespaceNotFound => Err(error),
+                Ok(None) | Err(_) => {
+                    self.detach(
+                        async move { history::copy_to_new(&catalog, &target, &source).await },
+                    )
+                    .await
+                }
+            }
+        };
+        self.count_backup(BackupOperation::Restore, restored.await)
+    }
+
+    /// Runs `back_up_all` once in each interval of the schedule, until the engine drains. Cancel safe.
+    pub async fn run_backups(&self) {
+        let (shared, interval_ms) = (&self.shared, self.shared.options.backup.interval_ms);
+        if interval_ms == 0 {
+            return;
+        }
+        let mut wait_ms = 0;
+        loop {
+            let jitter_ms =
+                (shared.entropy.next_u128() % u128::from(interval_ms / JITTER_ONE_IN + 1)) as u64;
+            if within_ms(
+                jitter_ms.saturating_add(wait_ms),
+                shared.shutdown.triggered(),
+            )
+            .await
+            .is_some()
+            {
+                return;
+            }
+            if let Err(error) = self.back_up_all().await {
+                shared
+                    .metrics
+                    .history
+                    .count_backup(BackupOperation::Create, Some(&error));
+                tracing::warn!(error = %error.chain(), "scheduled backups cannot list the namespaces");
+            }
+            wait_ms = interval_ms - shared.clock.now().0.unsigned_abs() % interval_ms;
+        }
+    }
+
+    /// Backs up each scheduled namespace that has changed, under the name of the current interval, and prunes its old backups.
+    ///
+    /// The failure of one namespace is logged and counted. Errors: as `list`. Cancel safe.
+    pub async fn back_up_all(&self) -> Result<()> {
+        let options = &self.shared.options.backup;
+        let backup = scheduled_name(self.shared.clock.now(), options.interval_ms);
+        let mut after = None;
+        loop {
+            let page = self
+                .list(&options.prefix, after.as_ref(), NAMES_A_PAGE)
+                .await?;
+            for name in page.names.iter().take_while(|_| self.ready()) {
+                match self.back_up_if_changed(name, &backup).await {
+                    Err(error)
+                        if !matches!(
+                            error.code(),
+                            Code::BackupExists | Code::BackupNotFound | Code::NamespaceNotFound
+                        ) =>
+                    {
+                        tracing::warn!(namespace = %name, error = %error.chain(), "scheduled backup failed");
+                    }
+                    _ => {}
+                }
+            }
+            after = page.next_after.filter(|_| self.ready());
+            if after.is_none() {
+                return Ok(());
+            }
+        }
+    }
+
+    async fn back_up_if_changed(&self, name: &NamespaceName, backup: &str) -> Result<()> {
+        let look = async {
+            let mut scheduled = self.backups(name, None).await?;
+            scheduled.retain(|(name, _)| name.starts_with(SCHEDULED));
+            let namespace = self
+                .catalog
+                .peek(name)
+                .await?
+                .ok_or_else(|| crate::namespace::not_found(name))?;
+            let seq = namespace.current_view().await?.seq;
+            let is_done = scheduled.last().is_some_and(|(last, of)| {
+                last == backup || (of.namespace, of.seq) == (namespace.id(), seq)
+            });
+            Ok((scheduled, is_done))
+        };
+        let (scheduled, is_done) = look.await.inspect_err(|error| {
+            self.shared
+                .metrics
+                .history
+                .count_backup(BackupOperation::Create, Some(error))
+        })?;
+        if !is_done {
+            self.create_backup(name, backup, None, false).await?;
+        }
+        let surplus = (scheduled.len() + usize::from(!is_done))
+            .saturating_sub(self.shared.options.backup.keep.max(1));
+        for (old, _) in scheduled.iter().take(surplus) {
+            self.delete_backup(name, old, None).await?;
+        }
+        Ok(())
+    }
+
+    async fn repository(
+        &self,
+        name: &NamespaceName,
+        url: Option<&str>,
+        access: Access,
+    ) -> Result<Repository> {
+        let url = url.or(self.shared.options.backup.url.as_deref());
+        Ok(Repository::new(
+            &self.shared,
+            history::open_bucket(&self.shared, url, access).await?,
+            name,
+        ))
+    }
+
+    fn count_backup<T>(&self, operation: BackupOperation, outcome: Result<T>) -> Result<T> {
+        self.shared
+            .metrics
+            .history
+            .count_backup(operation, outcome.as_ref().err());
+        outcome
+    }
+}
+
+/// The name of the scheduled backups of the interval around `now`, the same on all servers: `auto-20260301T000000Z`.
+fn scheduled_name(now: Timestamp, interval_ms: u64) -> String {
+    let start = Timestamp(
+        now.0
+            .saturating_sub_unsigned(now.0.unsigned_abs() % interval_ms.max(1)),
+    )
+    .to_rfc3339();
+    let seconds = start.split('.').next().unwrap_or_default();
+    format!("{SCHEDULED}{}Z", seconds.replace(['-', ':'], ""))
+}

@@ -1,0 +1,371 @@
+//! Backups: checkpoints whose files are copied below `backups/` of a bucket, and shared between the backups of one namespace.
+//!
+//! The steps are the manifest, the files, the record. Read `sweep.rs` for the deletion of shared files.
+
+mod sweep;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::stream::{self, StreamExt, TryStreamExt};
+
+use super::source::{Capture, Restarts, Source, Transfer, content_of, for_files, lost, read_file};
+use crate::error::{Code, Error, ErrorKind, Result};
+use crate::format::backup::{Backup, BackupKeys, BackupManifest};
+use crate::format::record;
+use crate::lsm::entry::Id16;
+use crate::namespace::{Namespace, NodeState, is_missing};
+use crate::store::{Bucket, Ownership, create_once, read_decoded};
+use crate::types::{NamespaceName, ObjectRef};
+
+/// Records or manifests read at once.
+const REQUESTS_AT_ONCE: usize = 16;
+/// Time after which a backup gives up, milliseconds. Well below the age at which a sweep takes it for abandoned.
+const DURATION_MS_MAX: i64 = 3 * 24 * 60 * 60 * 1_000;
+
+/// The result of creating a backup.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct BackupReport {
+    /// The name of the backup.
+    pub name: String,
+    /// The backup.
+    pub backup: Backup,
+    /// Files that were copied; the others are shared with the previous backup.
+    pub copied_files: u64,
+    /// The size of those files.
+    pub copied_bytes: u64,
+}
+
+/// The backups of one namespace name in one bucket.
+#[derive(Debug)]
+pub(crate) struct Repository {
+    shared: Arc<NodeState>,
+    bucket: Arc<dyn Bucket>,
+    namespace: NamespaceName,
+    keys: BackupKeys,
+}
+
+impl Repository {
+    pub(crate) fn new(
+        shared: &Arc<NodeState>,
+        bucket: Arc<dyn Bucket>,
+        namespace: &NamespaceName,
+    ) -> Self {
+        Self {
+            shared: Arc::clone(shared),
+            bucket,
+            namespace: namespace.clone(),
+            keys: BackupKeys::new(namespace),
+        }
+    }
+
+    /// Lists the backups, oldest first. Errors: `Unavailable`; `Corrupted` naming a record.
+    pub(crate) async fn list(&self) -> Result<Vec<(String, Backup)>> {
+        let prefix = self.keys.records();
+        let listed = self.bucket.list(&prefix, None, None).await?;
+        let names: Vec<String> = listed
+            .iter()
+            .filter_map(|object| Some(object.key.strip_prefix(&prefix)?.to_owned()))
+            .collect();
+        let read = |name: String| async move {
+            Ok::<_, Error>(self.record(&name).await?.map(|backup| (name, backup)))
+        };
+        let found: Vec<_> = stream::iter(names)
+            .map(read)
+            .buffered(REQUESTS_AT_ONCE)
+            .try_collect()
+            .await?;
+        let mut backups: Vec<(String, Backup)> = found.into_iter().flatten().collect();
+        backups.sort_by_key(|(_, backup)| (backup.created_at, backup.seq));
+        Ok(backups)
+    }
+
+    async fn record(&self, name: &str) -> Result<Option<Backup>> {
+        read_decoded(&*self.bucket, &self.keys.record(name), record::decode).await
+    }
+
+    async fn manifest(&self, key: &str) -> Result<Option<BackupManifest>> {
+        read_decoded(&*self.bucket, key, record::decode).await
+    }
+
+    async fn has(&self, key: &str) -> Result<bool> {
+        Ok(!self.bucket.get_range(key, 0..1).await?.is_missing())
+    }
+
+    /// Opens a backup for a restore. Errors: `NotFound`; `Corrupted`; `Unavailable`.
+    pub(crate) async fn open(&self, name: &str) -> Result<(Backup, Capture)> {
+        let backup = self
+            .record(name)
+            .await?
+            .ok_or_else(|| self.not_found(name))?;
+        let key = self.keys.manifest(backup.manifest);
+        let checkpoint = self
+            .manifest(&key)
+            .await?
+            .ok_or_else(|| lost(&key))?
+            .checkpoint;
+        // A manifest from elsewhere must not lead to objects outside its own folder.
+        let files = self.keys.files();
+        if let Some(outside) = checkpoint
+            .objects()
+            .find(|file| !file.path.starts_with(&files))
+        {
+            return Err(crate::format::corrupt(
+                &key,
+                "file",
+                format_args!("a key below `{files}`"),
+                &outside.path,
+            ));
+        }
+        Ok((
+            backup,
+            Capture {
+                namespace: backup.namespace,
+                checkpoint,
+                bucket: Arc::clone(&self.bucket),
+                in_memory: BTreeMap::new(),
+            },
+        ))
+    }
+
+    /// Reads every file of a backup and compares its hash. Errors: as `open`; `Corrupted` naming the first bad file.
+    pub(crate) async fn verify(&self, name: &str) -> Result<Backup> {
+        let (backup, capture) = self.open(name).await?;
+        let files: Vec<ObjectRef> = capture.checkpoint.objects().cloned().collect();
+        for_files(&self.shared, &files, &mut Vec::new(), |file| {
+            self.verify_file(file)
+        })
+        .await?;
+        Ok(backup)
+    }
+
+    async fn verify_file(&self, file: &ObjectRef) -> Result<()> {
+        match read_file(&*self.bucket, file).await {
+            Err(error) if is_missing(&error) => Err(lost(&file.path)),
+            read => read.map(drop),
+        }
+    }
+
+    /// Creates a backup. Unless `is_full`, it shares the files of the previous one.
+    ///
+    /// Errors: `Conflict` if the name is taken; `NotFound`, `Corrupted`, `Unavailable`; `OutcomeUnknown` if the whole backup may
+    /// exist. Cancel safe when run on its own task.
+    pub(crate) async fn create(
+        &self,
+        namespace: &Arc<Namespace>,
+        name: &str,
+        is_full: bool,
+    ) -> Result<BackupReport> {
+        if self.has(&self.keys.record(name)).await? {
+            return Err(self.exists(name));
+        }
+        let mut manifests = Vec::new();
+        let written = self
+            .write_files(namespace, name, is_full, &mut manifests)
+            .await;
+        let committed = match written {
+            Ok(report) => match self.commit(name, &report.backup).await {
+                // The record may still arrive, so its manifest has to stay.
+                Err(error) if error.kind() == ErrorKind::OutcomeUnknown => return Err(error),
+                committed => committed.map(|()| report),
+            },
+            Err(error) if error.kind() == ErrorKind::OutcomeUnknown => Err(Error::unavailable(
+                format!("backup `{name}` was not created"),
+            )
+            .with_source(error)),
+            Err(error) => Err(error),
+        };
+        manifests.retain(|id| {
+            !committed
+                .as_ref()
+                .is_ok_and(|report| report.backup.manifest == *id)
+        });
+        if let Err(error) = self.discard(&manifests).await {
+            tracing::warn!(namespace = %self.namespace, error = %error.chain(), "unused backup files are left to the next backup");
+        }
+        committed
+    }
+
+    /// Writes a manifest and its files, again for each newer checkpoint that a collected file forces. Notes each in `manifests`.
+    async fn write_files(
+        &self,
+        namespace: &Arc<Namespace>,
+        name: &str,
+        is_full: bool,
+        manifests: &mut Vec<Id16>,
+    ) -> Result<BackupReport> {
+        let (source, mut restarts) = (Source::Own(Arc::clone(namespace)), Restarts::default());
+        let (mut transfer, mut base) = match is_full {
+            true => (Transfer::default(), None),
+            false => self.previous().await?,
+        };
+        loop {
+            let (capture, created_at) =
+                (source.capture(&self.shared).await?, self.shared.clock.now());
+            let (id, mut numbers) = (Id16(self.shared.entropy.next_u128()), 0..);
+            let checkpoint = transfer.plan(&capture.checkpoint, |file| {
+                self.keys
+                    .file(id, numbers.next().unwrap_or_default(), &file.path)
+            });
+            let backup = Backup {
+                manifest: id,
+                namespace: capture.namespace,
+                seq: checkpoint.seq,
+                created_at,
+                rows: checkpoint.rows(),
+                bytes: checkpoint.bytes(),
+            };
+            let contents: Vec<_> = checkpoint.objects().map(content_of).collect();
+            manifests.push(id);
+            let manifest = BackupManifest {
+                name: name.to_owned(),
+                checkpoint,
+            };
+            create_once(
+                &*self.bucket,
+                &self.keys.manifest(id),
+                Bytes::from(record::encode(&manifest)),
+            )
+            .await?;
+            // The shared files are safe if their manifest outlived the creation of this one.
+            if let Some(base) = base.take()
+                && !self.has(&self.keys.manifest(base)).await?
+            {
+                transfer.present.clear();
+                continue;
+            }
+            transfer
+                .present
+                .retain(|content, _| contents.contains(content));
+            match transfer
+                .run(&self.shared, &capture, &*self.bucket, true)
+                .await
+            {
+                Ok(()) => {
+                    return Ok(BackupReport {
+                        name: name.to_owned(),
+                        backup,
+                        copied_files: transfer.copied.len() as u64,
+                        copied_bytes: transfer.copied_bytes(),
+                    });
+                }
+                Err(error) => restarts.admit(error)?,
+            }
+        }
+    }
+
+    /// The files of the newest backup that exist with the right size, and the id of its manifest.
+    async fn previous(&self) -> Result<(Transfer, Option<Id16>)> {
+        let newest = async {
+            let Some((name, _)) = self.list().await?.pop() else {
+                return Ok(None);
+            };
+            self.open(&name).await.map(Some)
+        };
+        let mut transfer = Transfer::default();
+        let (backup, capture) = match newest.await {
+            Ok(Some(newest)) => newest,
+            Err(error)
+                if error.kind() == ErrorKind::Unavailable
+                    && error.code() != Code::UnknownFormat =>
+            {
+                return Err(error);
+            }
+            // A damaged backup must not prevent the next one.
+            Ok(None) | Err(_) => return Ok((transfer, None)),
+        };
+        let listed = self.bucket.list(&self.keys.files(), None, None).await?;
+        let sizes: BTreeMap<&str, u64> = listed
+            .iter()
+            .map(|object| (object.key.as_str(), object.size_bytes))
+            .collect();
+        let intact = capture
+            .checkpoint
+            .objects()
+            .filter(|file| sizes.get(file.path.as_str()) == Some(&file.bytes));
+        transfer
+            .present
+            .extend(intact.map(|file| (content_of(file), file.path.clone())));
+        Ok((transfer, Some(backup.manifest)))
+    }
+
+    async fn commit(&self, name: &str, backup: &Backup) -> Result<()> {
+        if self
+            .shared
+            .clock
+            .now()
+            .0
+            .saturating_sub(backup.created_at.0)
+            > DURATION_MS_MAX
+        {
+            return Err(Error::unavailable(format!(
+                "backup `{name}` took more than three days"
+            )));
+        }
+        match create_once(
+            &*self.bucket,
+            &self.keys.record(name),
+            Bytes::from(record::encode(backup)),
+        )
+        .await?
+        {
+            Ownership::Ours => Ok(()),
+            Ownership::Other(_) => Err(self.exists(name)),
+        }
+    }
+
+    /// Deletes a backup, also a damaged one, and the files that no other needs. Errors: `NotFound`; `Unavailable`.
+    pub(crate) async fn delete(&self, name: &str) -> Result<()> {
+        let manifest = match self.record(name).await {
+            Ok(Some(backup)) => Some(backup.manifest),
+            Ok(None) => {
+                // An earlier attempt may have stopped halfway.
+                self.discard(&[]).await?;
+                return Err(self.not_found(name));
+            }
+            Err(error) if error.kind() == ErrorKind::Corrupted => None,
+            Err(error) => return Err(error),
+        };
+        let unknown = |error| {
+            Error::outcome_unknown(format!("backup `{name}` may or may not be deleted"))
+                .with_source(error)
+        };
+        self.bucket
+            .delete(&self.keys.record(name))
+            .await
+            .map_err(unknown)?;
+        if let Err(error) = self.discard(manifest.as_slice()).await {
+            tracing::warn!(namespace = %self.namespace, error = %error.chain(), "files of a deleted backup are left to the next backup");
+        }
+        Ok(())
+    }
+
+    /// Deletes manifests that no record names, then all files without a manifest.
+    async fn discard(&self, manifests: &[Id16]) -> Result<()> {
+        for id in manifests {
+            self.bucket.delete(&self.keys.manifest(*id)).await?;
+        }
+        self.sweep().await
+    }
+
+    fn not_found(&self, name: &str) -> Error {
+        let message = format!(
+            "namespace `{}` has no backup `{name}` in {}",
+            self.namespace,
+            self.bucket.url()
+        );
+        Error::new(ErrorKind::NotFound, Code::BackupNotFound, message)
+    }
+
+    fn exists(&self, name: &str) -> Error {
+        Error::new(
+            ErrorKind::Conflict,
+            Code::BackupExists,
+            format!(
+                "namespace `{}` already has a backup `{name}`",
+                self.namespace
+            ),
+        )
+    }
+}

@@ -1,0 +1,80 @@
+//! Deletes the files that no backup needs.
+//!
+//! A manifest precedes its files, and a backup shares only the files of a manifest that still exists after its own was written.
+//! So a file is garbage for good if a later listing shows no manifest with it. Listings are not atomic, so the manifests are
+//! listed before and after they are read, and must not have changed.
+
+use std::collections::BTreeSet;
+
+use futures::stream::{self, StreamExt, TryStreamExt};
+
+use super::{REQUESTS_AT_ONCE, Repository};
+use crate::error::Result;
+use crate::store::{GetOutcome, ListEntry};
+
+/// Age at which a manifest without a record is abandoned, milliseconds on the store's clock.
+const ABANDONED_MS: i64 = 7 * 24 * 60 * 60 * 1_000;
+
+impl Repository {
+    /// Runs one pass. It ends early if a backup is created or deleted meanwhile, which runs a pass of its own.
+    pub(super) async fn sweep(&self) -> Result<()> {
+        let files = self.bucket.list(&self.keys.files(), None, None).await?;
+        let mut garbage: BTreeSet<String> = files.into_iter().map(|object| object.key).collect();
+        let manifests = self
+            .without_abandoned(self.bucket.list(&self.keys.manifests(), None, None).await?)
+            .await?;
+        let read = |key: String| async move { self.manifest(&key).await };
+        let mut contents = stream::iter(manifests.clone())
+            .map(read)
+            .buffered(REQUESTS_AT_ONCE);
+        while let Some(manifest) = contents.try_next().await? {
+            let Some(manifest) = manifest else {
+                return Ok(());
+            };
+            for file in manifest.checkpoint.objects() {
+                garbage.remove(&file.path);
+            }
+        }
+        if garbage.is_empty() {
+            return Ok(());
+        }
+        let again = self.bucket.list(&self.keys.manifests(), None, None).await?;
+        if !again.iter().map(|object| &object.key).eq(&manifests) {
+            return Ok(());
+        }
+        let deletes =
+            stream::iter(garbage).map(|key| async move { self.bucket.delete(&key).await });
+        Ok(deletes
+            .buffer_unordered(REQUESTS_AT_ONCE)
+            .try_collect::<()>()
+            .await?)
+    }
+
+    /// Deletes the abandoned manifests, and returns the keys of the others.
+    async fn without_abandoned(&self, listed: Vec<ListEntry>) -> Result<Vec<String>> {
+        let Some(first) = listed.first() else {
+            return Ok(Vec::new());
+        };
+        let now = match self.bucket.get_range(&first.key, 0..1).await? {
+            GetOutcome::Found(found) => found.store_date,
+            GetOutcome::Missing { store_date } => store_date,
+        };
+        let now = now.unwrap_or_else(|| self.shared.clock.now());
+        let named: BTreeSet<String> = self
+            .list()
+            .await?
+            .iter()
+            .map(|(_, backup)| self.keys.manifest(backup.manifest))
+            .collect();
+        let mut kept = Vec::new();
+        for manifest in listed {
+            match named.contains(&manifest.key)
+                || now.0.saturating_sub(manifest.last_modified.0) < ABANDONED_MS
+            {
+                true => kept.push(manifest.key),
+                false => self.bucket.delete(&manifest.key).await?,
+            }
+        }
+        Ok(kept)
+    }
+}

@@ -1,0 +1,134 @@
+//! Copies into a new namespace, and restores in place.
+
+use std::sync::Arc;
+
+use super::source::{Capture, Restarts, Source, Transfer};
+use crate::catalog::Catalog;
+use crate::error::Result;
+use crate::format::path;
+use crate::lsm::entry::ClaimKind;
+use crate::lsm::{Checkpoint, Entry, RestoreSource, State};
+use crate::maintain;
+use crate::namespace::{Namespace, NodeState, snapshot_in};
+use crate::types::{NamespaceId, NamespaceName, WalSeq};
+
+/// The claim in the keys of a new namespace's files. No entry has this position.
+const BEFORE_THE_LOG: WalSeq = WalSeq(0);
+
+/// The result of a branch, copy or restore.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct CopyReport {
+    /// The position of the commit in the destination.
+    pub seq: WalSeq,
+    /// The number of documents, hidden ones included.
+    pub rows: u64,
+    /// The size of the files that were copied; 0 for a branch or a snapshot.
+    pub copied_bytes: u64,
+}
+
+impl CopyReport {
+    pub(crate) fn of(state: &State, copied_bytes: u64) -> Self {
+        Self {
+            seq: state.seq,
+            rows: Checkpoint::of(state, state.seq).rows(),
+            copied_bytes,
+        }
+    }
+}
+
+/// Creates `target` with copies of the source's files.
+///
+/// Errors: `Conflict` if it exists; `NotFound` for the source; `Corrupted`, `Unavailable`, `OutcomeUnknown`. Cancel safe when run
+/// on its own task.
+pub(crate) async fn copy_to_new(
+    catalog: &Arc<Catalog>,
+    target: &NamespaceName,
+    source: &Source,
+) -> Result<CopyReport> {
+    let shared = &catalog.shared;
+    let vacancy = catalog.vacancy(target).await?;
+    let first = source.capture(shared).await?;
+    let fork = catalog.begin_fork(vacancy, None).await?;
+    let prepared = async {
+        let (checkpoint, copied_bytes) =
+            copy_files(shared, source, first, fork.id, BEFORE_THE_LOG).await?;
+        Ok((fork.begin_log(&checkpoint, None).await?, copied_bytes))
+    };
+    match prepared.await {
+        Ok((log, copied_bytes)) => Ok(CopyReport::of(&*fork.publish(log).await?, copied_bytes)),
+        Err(error) => Err(fork.fail(error).await),
+    }
+}
+
+/// Replaces the documents and the schema of a namespace with copies of the source's. Errors: as `copy_to_new` and `write`.
+pub(crate) async fn copy_over(namespace: &Arc<Namespace>, source: &Source) -> Result<CopyReport> {
+    let shared = &namespace.shared;
+    shared.options.check_checkpoints()?;
+    maintain::check_writable(namespace, &namespace.live_view().await?.state)?;
+    let first = source.capture(shared).await?;
+    let claimed = maintain::commit_with(namespace, |state, _| {
+        maintain::check_writable(namespace, state)?;
+        Ok(Some(Entry::Claim {
+            claim: ClaimKind::Write,
+            inputs: Vec::new(),
+        }))
+    });
+    let claim = claimed
+        .await?
+        .ok_or_else(|| maintain::unsettled(namespace))?;
+    let restored = async {
+        let (checkpoint, copied_bytes) =
+            copy_files(shared, source, first, namespace.id(), claim).await?;
+        let seq = maintain::restore(namespace, RestoreSource::Claim(claim), &checkpoint).await?;
+        Ok(CopyReport {
+            seq,
+            rows: checkpoint.rows(),
+            copied_bytes,
+        })
+    };
+    let restored = restored.await;
+    if restored.is_err() {
+        maintain::abort_claim(namespace, ClaimKind::Write, claim).await;
+        maintain::consider_collection(namespace);
+    }
+    restored
+}
+
+/// Replaces the documents and the schema of a namespace with those of its snapshot. Errors: `NotFound`; as `write`.
+pub(crate) async fn restore_snapshot(namespace: &Arc<Namespace>, name: &str) -> Result<CopyReport> {
+    namespace.shared.options.check_checkpoints()?;
+    let snapshot = snapshot_in(&namespace.live_view().await?.state, &namespace.name, name)?;
+    let checkpoint = Checkpoint::of(&namespace.snapshot_state(snapshot).await?, snapshot.seq);
+    let seq = maintain::restore(
+        namespace,
+        RestoreSource::Snapshot(snapshot.manifest),
+        &checkpoint,
+    )
+    .await?;
+    Ok(CopyReport {
+        seq,
+        rows: checkpoint.rows(),
+        copied_bytes: 0,
+    })
+}
+
+/// Copies the files of a source into a namespace. Returns their checkpoint there, and the bytes copied.
+async fn copy_files(
+    shared: &NodeState,
+    source: &Source,
+    mut capture: Capture,
+    id: NamespaceId,
+    claim: WalSeq,
+) -> Result<(Checkpoint, u64)> {
+    let (mut transfer, mut restarts, mut numbers) = (Transfer::default(), Restarts::default(), 0..);
+    loop {
+        let checkpoint = transfer.plan(&capture.checkpoint, |file| {
+            path::copied_file(id, claim, numbers.next().unwrap_or_default(), &file.path)
+        });
+        match transfer.run(shared, &capture, &*shared.bucket, false).await {
+            Ok(()) => return Ok((checkpoint, transfer.copied_bytes())),
+            Err(error) => restarts.admit(error)?,
+        }
+        capture = source.capture(shared).await?;
+    }
+}

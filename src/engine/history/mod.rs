@@ -1,0 +1,103 @@
+//! Operations on a namespace's history: copies, restores, backups, merges of branches, undos and the versions of a document.
+//!
+//! Owns: other buckets, and reading the log for its writes. Must not know: HTTP, query execution. Read `copy.rs` first, then
+//! `backup/`; `merge.rs` and `undo.rs` stand alone.
+
+pub(crate) mod backup;
+mod copy;
+mod merge;
+mod remote;
+mod replay;
+mod source;
+mod undo;
+mod versions;
+
+use std::sync::Arc;
+
+pub use self::copy::CopyReport;
+pub(crate) use self::copy::{copy_over, copy_to_new, restore_snapshot};
+pub(crate) use self::merge::merge;
+pub use self::merge::{Merge, MergeReport, OnConflict};
+pub use self::remote::Location;
+pub(crate) use self::remote::{Access, open_bucket};
+pub(crate) use self::source::Source;
+pub(crate) use self::undo::undo;
+pub use self::undo::{Undo, UndoReport};
+pub(crate) use self::versions::versions;
+pub use self::versions::{Version, Versions};
+use crate::error::{Error, Fact, Result};
+use crate::namespace::{Namespace, NodeState};
+use crate::rows;
+use crate::runtime::Permit;
+use crate::types::document::WriteOutcome;
+use crate::types::{NamespaceSchema, WalSeq};
+
+/// The documents of one commit of a merge or undo, in bytes of memory. Smaller ones are atomic.
+const COMMIT_BYTES: usize = 32 << 20;
+/// The memory of a document besides its values.
+const DOCUMENT_BYTES: usize = 256;
+/// Attempts per commit when other writes change its documents.
+const TRIES_MAX: u32 = 8;
+
+/// The commits of a merge or undo.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Commits {
+    /// The number of commits.
+    pub count: u64,
+    /// The position of the last one.
+    pub last: Option<WalSeq>,
+    /// Documents inserted or replaced, or that a dry run would.
+    pub rows_upserted: u64,
+    /// Documents deleted, or that a dry run would.
+    pub rows_deleted: u64,
+}
+
+impl Commits {
+    fn add(&mut self, outcome: &WriteOutcome) {
+        self.count += 1;
+        self.last = Some(outcome.seq);
+        self.rows_upserted += outcome.rows_upserted.unwrap_or(0);
+        self.rows_deleted += outcome.rows_deleted.unwrap_or(0);
+    }
+
+    fn add_planned<T>(&mut self, documents: &[(T, Option<rows::Fields>)]) {
+        let n_upserts = documents
+            .iter()
+            .filter(|(_, fields)| fields.is_some())
+            .count();
+        self.rows_upserted += n_upserts as u64;
+        self.rows_deleted += (documents.len() - n_upserts) as u64;
+    }
+
+    /// Tells in an error that earlier commits stand.
+    fn explain(&self, error: Error) -> Error {
+        match self.count {
+            0 => error,
+            count => error
+                .with_fact(Fact::Commits(count))
+                .with_fact(Fact::RowsUpserted(self.rows_upserted)),
+        }
+    }
+}
+
+/// The share of a commit that a document of `bytes` takes, with the columns that it leaves empty.
+fn commit_share(schema: &NamespaceSchema, bytes: usize) -> usize {
+    DOCUMENT_BYTES + bytes.max(rows::padded_bytes(schema, 1))
+}
+
+/// Reserves the memory of a merge or undo: three versions of a commit's documents, and its rows.
+async fn reserve(namespace: &Arc<Namespace>) -> Result<Permit> {
+    namespace
+        .shared
+        .bulk
+        .reserve_clamped(4 * COMMIT_BYTES as u64)
+        .await
+}
+
+/// Stops long work at shutdown.
+fn check_running(shared: &NodeState) -> Result<()> {
+    match shared.shutdown.is_triggered() {
+        true => Err(Error::unavailable("the server is shutting down").with_retry_after_ms(1_000)),
+        false => Ok(()),
+    }
+}

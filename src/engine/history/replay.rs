@@ -1,0 +1,219 @@
+//! Reads the log for its writes: the documents of each commit, and the API keys that wrote them.
+
+use std::sync::Arc;
+
+use crate::error::{Code, Error, Fact, Result};
+use crate::format::{Effects, path};
+use crate::lsm::entry::Author;
+use crate::lsm::{Entry, Segment, SlotHeader};
+use crate::namespace::{Namespace, View, is_missing, not_retained};
+use crate::query::request::Point;
+use crate::read;
+use crate::rows::{self, FieldReader, Fields};
+use crate::types::{DocId, WalSeq};
+use crate::wal::SlotReader;
+
+/// Retained manifests tried as the start of a replay: the oldest may be collected at any moment.
+const STARTS_MAX: usize = 3;
+
+/// The name of an API key; `None` if the server had no keys.
+pub(super) type Key = Option<Arc<str>>;
+
+/// An entry that matters to the history of documents.
+#[derive(Debug)]
+pub(super) enum Step {
+    Write(Vec<Author>, Effects),
+    /// A bulk load, which writes segments directly.
+    Load(Vec<Segment>),
+    /// The key of the last bulk load.
+    Receipt(Arc<str>),
+}
+
+/// A position in the log.
+#[derive(Debug)]
+pub(super) struct Replay {
+    namespace: Arc<Namespace>,
+    slots: SlotReader,
+    start: SlotHeader,
+    seq: WalSeq,
+    /// The last entry with rows in the log, or a later flushed position. A flush that begins after it is a bulk load.
+    last_write: WalSeq,
+}
+
+impl Replay {
+    /// Begins after the state of `start`. Errors: `Gone` if the log does not reach back to it.
+    pub(super) async fn after(namespace: &Arc<Namespace>, start: &View) -> Result<Self> {
+        let newest = namespace.view();
+        let found = namespace
+            .wal
+            .last_slot(&newest.state, |header| header.seq <= start.seq)
+            .await?;
+        let Some(header) = found.filter(|header| header.seq == start.seq) else {
+            return Err(namespace
+                .with_oldest(
+                    not_retained(&namespace.name, start.seq, newest.seq),
+                    &newest.state,
+                )
+                .await);
+        };
+        Ok(Self {
+            namespace: Arc::clone(namespace),
+            slots: SlotReader::after(namespace.wal.clone(), header),
+            start: header,
+            seq: start.seq,
+            last_write: start.unflushed().pop().unwrap_or(start.state.flushed_seq),
+        })
+    }
+
+    /// Returns the next step up to `until`. At the end, proves that the slots were part of the log.
+    pub(super) async fn next(&mut self, until: WalSeq) -> Result<Option<(SlotHeader, Step)>> {
+        while self.seq < until {
+            let Some(slot) = self.slots.next(until).await? else {
+                self.check_floor().await?;
+                let log = path::wal_prefix(self.namespace.id());
+                return Err(Error::corrupted(format!(
+                    "slot {} is missing below `{log}`",
+                    self.seq.next()
+                ))
+                .with_fact(Fact::Seq(self.seq.next())));
+            };
+            self.seq = slot.header.seq;
+            let step = match slot.entry {
+                Entry::Write(write) if !slot.effects.is_empty() => {
+                    self.last_write = self.seq;
+                    Step::Write(write.authors, slot.effects)
+                }
+                Entry::Write(write) => match write.authors.first() {
+                    Some(author) => Step::Receipt(Arc::clone(&author.key)),
+                    None => continue,
+                },
+                Entry::Flush {
+                    base,
+                    claim,
+                    segments,
+                    ..
+                } if self.last_write <= base && claim.next() == self.seq => Step::Load(segments),
+                Entry::Restore { .. } => return Err(spans_restore(self.seq)),
+                _ => continue,
+            };
+            return Ok(Some((slot.header, step)));
+        }
+        self.check_floor().await?;
+        Ok(None)
+    }
+
+    async fn check_floor(&self) -> Result<()> {
+        let newest = self.namespace.live_view().await?;
+        match newest.state.floor > self.start.slot.block {
+            true => Err(not_retained(
+                &self.namespace.name,
+                self.start.seq,
+                newest.seq,
+            )),
+            false => Ok(()),
+        }
+    }
+}
+
+/// The upserts of a write by row, then its deletes, each with its key.
+pub(super) fn edits<'a>(
+    authors: &'a [Author],
+    effects: &'a Effects,
+) -> impl Iterator<Item = (DocId, Option<usize>, Option<&'a Arc<str>>)> {
+    let keys = move |count: fn(&Author) -> u64| {
+        let known = authors.iter().flat_map(move |author| {
+            (0..count(author)).map(move |_| Some(&author.key).filter(|key| !key.is_empty()))
+        });
+        known.chain(std::iter::repeat(None))
+    };
+    let upserts = effects
+        .upserts
+        .iter()
+        .flat_map(|batch| rows::ids_of(rows::id_column(batch)));
+    let upserts = upserts
+        .zip(keys(|author| author.rows))
+        .enumerate()
+        .map(|(row, (id, key))| (id, Some(row), key));
+    let deletes = effects.deletes.iter().flat_map(rows::ids_of);
+    upserts.chain(
+        deletes
+            .zip(keys(|author| author.deletes))
+            .map(|(id, key)| (id, None, key)),
+    )
+}
+
+impl Step {
+    /// The versions that it wrote of the ascending `ids`: the index of the id, the key unless it is a load, and the document.
+    pub(super) async fn versions(
+        &self,
+        namespace: &Namespace,
+        ids: &[DocId],
+        reader: &FieldReader,
+    ) -> Result<Vec<(usize, Key, Option<Fields>)>> {
+        let mut found = Vec::new();
+        match self {
+            Self::Write(authors, effects) => {
+                for (id, row, key) in edits(authors, effects) {
+                    if let Ok(at) = ids.binary_search(&id) {
+                        let fields = effects
+                            .upserts
+                            .as_ref()
+                            .zip(row)
+                            .map(|(batch, row)| reader.read(batch, row));
+                        found.push((at, key.cloned(), fields));
+                    }
+                }
+            }
+            Self::Load(segments) => {
+                for segment in segments {
+                    let stored = read::documents_in(namespace, segment, ids, reader).await?;
+                    found.extend(
+                        stored
+                            .into_iter()
+                            .map(|(at, fields)| (at, None, Some(fields))),
+                    );
+                }
+            }
+            Self::Receipt(_) => {}
+        }
+        Ok(found)
+    }
+}
+
+/// The positions to try as the start of a replay, earliest first: `since`, or else as far back as the log may reach.
+///
+/// Errors: `InvalidRequest` if a restore follows `since`; those of resolving it.
+pub(super) async fn starts(
+    namespace: &Arc<Namespace>,
+    since: Option<&Point>,
+    newest: &View,
+) -> Result<Vec<Point>> {
+    let first = newest.state.reset_seq().max(WalSeq(1));
+    if let Some(since) = since {
+        let mut as_of = namespace.position_of(since, newest).await?;
+        if as_of.seq == WalSeq(0) {
+            as_of.seq = WalSeq(1);
+        }
+        return match as_of.seq < first {
+            true => Err(spans_restore(first)),
+            false => Ok(vec![as_of.into()]),
+        };
+    }
+    let retained = namespace.retained_seqs(&newest.state).await?;
+    let later = retained
+        .into_iter()
+        .filter(|seq| (first.next()..=newest.seq).contains(seq))
+        .take(STARTS_MAX);
+    Ok([first].into_iter().chain(later).map(Point::from).collect())
+}
+
+/// Whether a replay that failed may succeed from a later start.
+pub(super) fn is_too_early(error: &Error) -> bool {
+    error.code() == Code::StateNotRetained || is_missing(error)
+}
+
+fn spans_restore(seq: WalSeq) -> Error {
+    Error::invalid(format!(
+        "the namespace was restored, branched or copied at {seq}: expected `since` at or after that position"
+    ))
+}

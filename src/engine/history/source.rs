@@ -1,0 +1,327 @@
+//! The source of a copy or backup, and verified transfers of its files.
+//!
+//! A source is not pinned: history retention keeps its files for a while, and if one is collected all the same, the transfer
+//! begins again from a newer checkpoint, with the files that it has.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::future;
+
+use super::check_running;
+use crate::catalog::name::{self, NameBinding};
+use crate::error::{Error, Fact, Result};
+use crate::format::segment::object_ref;
+use crate::format::{corrupt, deletions, path};
+use crate::lsm::state::Lifecycle;
+use crate::lsm::{BitmapLocation, Checkpoint, Deletions, SegmentId};
+use crate::maintain;
+use crate::namespace::{
+    EngineOptions, Namespace, NodeState, World, is_missing, not_found, open_log,
+};
+use crate::segment::missing;
+use crate::store::{Bucket, Ownership, create_once, read_verified};
+use crate::telemetry::Metrics;
+use crate::types::{NamespaceId, NamespaceName, ObjectRef, limits};
+
+/// Limits on the files in flight. A larger file travels alone.
+const FILES_AT_ONCE: usize = 16;
+const BYTES_AT_ONCE: u64 = 128 << 20;
+/// Checkpoints tried when the source keeps replacing its files.
+const CAPTURES_MAX: usize = 8;
+
+/// A holder of documents to copy.
+#[derive(Debug)]
+pub(crate) enum Source {
+    /// A namespace of this engine.
+    Own(Arc<Namespace>),
+    /// A namespace in another bucket, which is only read.
+    Remote(Arc<dyn Bucket>, NamespaceName),
+    /// A backup.
+    Backup(Capture),
+}
+
+/// A checkpoint and the means to read its files.
+#[derive(Debug, Clone)]
+pub(crate) struct Capture {
+    pub(super) namespace: NamespaceId,
+    pub(super) checkpoint: Checkpoint,
+    pub(super) bucket: Arc<dyn Bucket>,
+    /// The files that hold an unflushed tail and exist only in memory.
+    pub(super) in_memory: BTreeMap<String, Bytes>,
+}
+
+/// The identity of a file's contents.
+pub(super) type Content = (u128, u64);
+
+pub(super) fn content_of(file: &ObjectRef) -> Content {
+    (file.hash, file.bytes)
+}
+
+impl Source {
+    /// Takes a checkpoint of all writes acknowledged before this call. Errors: `NotFound`, `Unavailable`, `Corrupted`.
+    pub(super) async fn capture(&self, shared: &NodeState) -> Result<Capture> {
+        match self {
+            Self::Own(namespace) => Ok(Capture {
+                namespace: namespace.id(),
+                checkpoint: maintain::checkpoint(namespace).await?.0,
+                bucket: Arc::clone(&shared.bucket),
+                in_memory: BTreeMap::new(),
+            }),
+            Self::Remote(bucket, name) => capture_remote(shared, bucket, name).await,
+            Self::Backup(capture) => Ok(capture.clone()),
+        }
+    }
+}
+
+/// The files that were missing in earlier attempts of a transfer.
+#[derive(Debug, Default)]
+pub(super) struct Restarts(Vec<String>);
+
+impl Restarts {
+    /// Allows another attempt if `error` reports a file that may have been replaced. One that is missing twice is lost.
+    pub(super) fn admit(&mut self, error: Error) -> Result<()> {
+        let Some(key) = error
+            .object()
+            .filter(|_| is_missing(&error) && self.0.len() < CAPTURES_MAX)
+        else {
+            return Err(error);
+        };
+        if self.0.iter().any(|earlier| earlier == key) {
+            return Err(lost(key));
+        }
+        self.0.push(key.to_owned());
+        Ok(())
+    }
+}
+
+pub(super) fn lost(key: &str) -> Error {
+    Error::corrupted(format!("object `{key}` is missing")).with_fact(Fact::Object(key.into()))
+}
+
+/// Reads a namespace of another bucket. Its tail is sealed in memory, as a flush would.
+async fn capture_remote(
+    own: &NodeState,
+    bucket: &Arc<dyn Bucket>,
+    name: &NamespaceName,
+) -> Result<Capture> {
+    let NameBinding::Live { id, record, .. } = name::resolve(&**bucket, name).await? else {
+        return Err(not_found(name));
+    };
+    let world = World {
+        bucket: Arc::clone(bucket),
+        disk: None,
+        clock: Arc::clone(&own.clock),
+        entropy: Arc::clone(&own.entropy),
+        compute: Arc::clone(&own.compute),
+        metrics: Arc::new(Metrics::new()?),
+    };
+    let shared = Arc::new(NodeState::new(
+        world,
+        EngineOptions {
+            cache_bytes: limits::CACHE_BYTES_MIN,
+            ..own.options.clone()
+        },
+    ));
+    let wal = shared.wal(id);
+    let log = Box::pin(open_log(&shared, &wal, None)).await?;
+    let namespace = Namespace::new(shared, (name.clone(), record), wal, log, 0);
+    let view = namespace.view();
+    if view.state.life != Lifecycle::Live {
+        return Err(not_found(name));
+    }
+    let (mut checkpoint, mut in_memory) = (
+        Checkpoint::of(&view.state, view.seq.next()),
+        BTreeMap::new(),
+    );
+    for (changed, n) in namespace
+        .changed_segments(&view, view.seq)
+        .await?
+        .into_iter()
+        .zip(0..)
+    {
+        let bytes = Bytes::from(deletions::seal(&deletions::encode(&changed.rows)));
+        let file = object_ref(path::deletions(id, checkpoint.seq, n), &bytes);
+        in_memory.insert(file.path.clone(), bytes);
+        for segment in checkpoint
+            .segments
+            .iter_mut()
+            .filter(|segment| segment.id == changed.segment)
+        {
+            Arc::make_mut(segment).deletions = Deletions {
+                generation: changed.base + 1,
+                rows: changed.rows.len(),
+                bitmap: BitmapLocation::Stored(file.clone()),
+            };
+        }
+    }
+    if let Some(sealed) = maintain::seal_tail(&namespace, &view).await? {
+        let segment = maintain::segment_of(
+            id,
+            SegmentId {
+                claim: checkpoint.seq,
+                n: 0,
+            },
+            &sealed,
+        );
+        in_memory.extend([
+            (segment.parquet.path.clone(), sealed.parquet),
+            (segment.index.path.clone(), sealed.index),
+        ]);
+        checkpoint.segments.push(Arc::new(segment));
+    }
+    Ok(Capture {
+        namespace: id,
+        checkpoint,
+        bucket: Arc::clone(bucket),
+        in_memory,
+    })
+}
+
+/// Reads a file and verifies it against its reference. Errors: `Corrupted`; `Unavailable`, with code `object_missing` if so.
+pub(super) async fn read_file(bucket: &dyn Bucket, file: &ObjectRef) -> Result<Bytes> {
+    let describe = |file: &ObjectRef| format!("{} bytes with hash {:032x}", file.bytes, file.hash);
+    let verify = |bytes: Bytes| match object_ref(file.path.clone(), &bytes) {
+        found if found == *file => Ok(bytes),
+        found => Err(corrupt(
+            &file.path,
+            "content",
+            describe(file),
+            describe(&found),
+        )),
+    };
+    let read = read_verified(&file.path, || bucket.get(&file.path), verify).await?;
+    read.found().ok_or_else(|| missing(&file.path))
+}
+
+/// Runs `each` on files, as many at a time as the memory budget allows. Adds those that succeed to `done`.
+pub(super) async fn for_files<'a, F>(
+    shared: &NodeState,
+    mut files: &'a [ObjectRef],
+    done: &mut Vec<ObjectRef>,
+    each: impl Fn(&'a ObjectRef) -> F + Send,
+) -> Result<()>
+where
+    F: Future<Output = Result<()>> + Send,
+{
+    while !files.is_empty() {
+        check_running(shared)?;
+        let mut bytes = 0_u64;
+        let fitting = files.iter().take(FILES_AT_ONCE).take_while(|file| {
+            bytes = bytes.saturating_add(file.bytes);
+            bytes <= BYTES_AT_ONCE
+        });
+        let group;
+        (group, files) = files.split_at(fitting.count().max(1));
+        let _memory = shared
+            .bulk
+            .reserve_clamped(group.iter().map(|file| file.bytes).sum())
+            .await?;
+        let outcomes = future::join_all(group.iter().map(&each)).await;
+        done.extend(
+            group
+                .iter()
+                .zip(&outcomes)
+                .filter(|(_, outcome)| outcome.is_ok())
+                .map(|(file, _)| file.clone()),
+        );
+        outcomes.into_iter().collect::<Result<()>>()?;
+    }
+    Ok(())
+}
+
+/// The files that a destination has, and the copies that one checkpoint still needs there.
+#[derive(Debug, Default)]
+pub(super) struct Transfer {
+    /// The key of each file that is complete in the destination.
+    pub(super) present: BTreeMap<Content, String>,
+    /// The keys of the files to copy.
+    planned: BTreeMap<Content, String>,
+    /// Files copied so far.
+    pub(super) copied: Vec<ObjectRef>,
+}
+
+impl Transfer {
+    /// Returns a checkpoint as it will be in the destination. `new_key` names each file that is not present.
+    pub(super) fn plan(
+        &mut self,
+        checkpoint: &Checkpoint,
+        mut new_key: impl FnMut(&ObjectRef) -> String,
+    ) -> Checkpoint {
+        self.planned.clear();
+        checkpoint.relocated(|file| match self.present.get(&content_of(file)) {
+            Some(key) => key.clone(),
+            None => self
+                .planned
+                .entry(content_of(file))
+                .or_insert_with(|| new_key(file))
+                .clone(),
+        })
+    }
+
+    /// Copies the planned files; with `reads_back`, each is then verified in the destination.
+    pub(super) async fn run(
+        &mut self,
+        shared: &NodeState,
+        from: &Capture,
+        to: &dyn Bucket,
+        reads_back: bool,
+    ) -> Result<()> {
+        let mut keys = std::mem::take(&mut self.planned);
+        let planned = keys.clone();
+        let files: Vec<ObjectRef> = from
+            .checkpoint
+            .objects()
+            .filter(|file| keys.remove(&content_of(file)).is_some())
+            .cloned()
+            .collect();
+        let (mut done, planned) = (Vec::new(), &planned);
+        let copy = |file| copy_file(from, file, to, &planned[&content_of(file)], reads_back);
+        let outcome = for_files(shared, &files, &mut done, copy).await;
+        self.present.extend(
+            done.iter()
+                .map(|file| (content_of(file), planned[&content_of(file)].clone())),
+        );
+        shared
+            .metrics
+            .history
+            .copied_bytes_total
+            .inc_by(done.iter().map(|file| file.bytes).sum());
+        self.copied.extend(done);
+        outcome
+    }
+
+    /// The bytes copied so far.
+    pub(super) fn copied_bytes(&self) -> u64 {
+        self.copied.iter().map(|file| file.bytes).sum()
+    }
+}
+
+async fn copy_file(
+    from: &Capture,
+    file: &ObjectRef,
+    to: &dyn Bucket,
+    key: &str,
+    reads_back: bool,
+) -> Result<()> {
+    let bytes = match from.in_memory.get(&file.path) {
+        Some(bytes) => bytes.clone(),
+        None => read_file(&*from.bucket, file).await?,
+    };
+    if let Ownership::Other(_) = create_once(to, key, bytes).await? {
+        return Err(Error::corrupted(format!(
+            "object `{key}` already exists: expected this copy to be its only writer"
+        )));
+    }
+    if reads_back {
+        let copy = ObjectRef {
+            path: key.to_owned(),
+            ..file.clone()
+        };
+        read_file(to, &copy)
+            .await
+            .map_err(|error| if is_missing(&error) { lost(key) } else { error })?;
+    }
+    Ok(())
+}

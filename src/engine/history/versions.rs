@@ -1,0 +1,146 @@
+//! The versions of one document, as far back as the log is retained.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use super::replay::{self, Replay, Step, is_too_early};
+use crate::error::Result;
+use crate::maintain;
+use crate::namespace::{Namespace, View};
+use crate::query::request::Point;
+use crate::read::Documents;
+use crate::rows::fields::fields_bytes;
+use crate::rows::{FieldReader, Fields, raw};
+use crate::types::document::RawValue;
+use crate::types::nesting::Containers;
+use crate::types::{DocId, Timestamp, WalSeq};
+
+/// The memory of the versions in one response. Older ones are left out.
+const BYTES_MAX: usize = 32 << 20;
+
+/// A write of a document.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Version {
+    /// The position of the commit.
+    pub seq: WalSeq,
+    /// The time of the commit, by its writer's clock.
+    pub written_at: Timestamp,
+    /// The name of the API key; `None` if the server had no keys.
+    pub key: Option<Arc<str>>,
+    /// The document afterwards; `None` if it was deleted.
+    pub fields: Option<Fields>,
+}
+
+/// The recent history of a document.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Versions {
+    /// The document's id.
+    pub id: DocId,
+    /// The position of `before`. The list is complete from here on.
+    pub since: WalSeq,
+    /// The document ahead of the first version.
+    pub before: Option<Fields>,
+    /// The versions, oldest first.
+    pub versions: VecDeque<Version>,
+    /// The paths of the attributes that belong to objects.
+    pub nesting: Containers,
+}
+
+/// Lists the last `limit` versions of a document after `since`. Errors: `InvalidRequest`; `Gone`; `Unavailable`. Cancel safe.
+pub(crate) async fn versions(
+    namespace: &Arc<Namespace>,
+    id: &RawValue,
+    since: Option<&Point>,
+    limit: usize,
+) -> Result<Versions> {
+    let newest = namespace.live_view().await?;
+    let id = raw::lenient_id(newest.schema.id_kind, id)?;
+    let mut failure = maintain::unsettled(namespace);
+    for start in replay::starts(namespace, since, &newest).await? {
+        let start = match namespace.view_of(&start, Arc::clone(&newest)).await {
+            Ok(start) => start,
+            Err(error) if is_too_early(&error) => {
+                failure = error;
+                continue;
+            }
+            Err(error) => return Err(error),
+        };
+        match read(namespace, &id, &start, &newest, limit).await {
+            Err(error) if is_too_early(&error) => {
+                failure = namespace.past_error(error, start.seq).await
+            }
+            versions => return versions,
+        }
+    }
+    Err(failure)
+}
+
+async fn read(
+    namespace: &Arc<Namespace>,
+    id: &DocId,
+    start: &Arc<View>,
+    newest: &View,
+    limit: usize,
+) -> Result<Versions> {
+    let ids = std::slice::from_ref(id);
+    let first = Documents::all(namespace, Arc::clone(start))
+        .await?
+        .with_schema(&newest.schema);
+    let mut found = Versions {
+        id: id.clone(),
+        since: start.seq,
+        before: first.get(ids).await?.pop().flatten(),
+        versions: VecDeque::new(),
+        nesting: newest.schema.nesting.clone(),
+    };
+    let (mut replay, reader, mut last_load) = (
+        Replay::after(namespace, start).await?,
+        FieldReader::new(&newest.schema),
+        None,
+    );
+    while let Some((header, step)) = replay.next(newest.seq).await? {
+        match &step {
+            Step::Load(_) => last_load = Some(header.seq),
+            Step::Receipt(key) => {
+                let load = last_load.take();
+                found
+                    .versions
+                    .iter_mut()
+                    .filter(|version| Some(version.seq) == load)
+                    .for_each(|version| version.key = Some(Arc::clone(key)));
+            }
+            Step::Write(..) => {}
+        }
+        for (_, key, fields) in step.versions(namespace, ids, &reader).await? {
+            found.push(
+                Version {
+                    seq: header.seq,
+                    written_at: header.written_at,
+                    key,
+                    fields,
+                },
+                limit,
+            );
+        }
+    }
+    Ok(found)
+}
+
+impl Versions {
+    fn push(&mut self, version: Version, limit: usize) {
+        self.versions.push_back(version);
+        let bytes = |versions: &VecDeque<Version>| {
+            versions
+                .iter()
+                .flat_map(|one| &one.fields)
+                .map(fields_bytes)
+                .sum::<usize>()
+        };
+        while (self.versions.len() > limit
+            || (self.versions.len() > 1 && bytes(&self.versions) > BYTES_MAX))
+            && let Some(oldest) = self.versions.pop_front()
+        {
+            (self.since, self.before) = (oldest.seq, oldest.fields);
+        }
+    }
+}

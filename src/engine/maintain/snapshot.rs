@@ -1,0 +1,168 @@
+//! Snapshots and restores in place.
+//!
+//! A snapshot names a manifest, which keeps its objects from garbage collection. The manifest is written first, and the entry
+//! commits only while the log still references all of its objects.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::collect::consider_collection;
+use super::commit::commit_with;
+use super::flush::flush;
+use super::manifests::{create_manifest, delete_manifests, put_manifest};
+use crate::error::{Code, Error, ErrorKind, Result};
+use crate::lsm::state::Lifecycle;
+use crate::lsm::{Checkpoint, Entry, RestoreSource, Snapshot, State};
+use crate::namespace::{Namespace, not_found, read_only, snapshot_in};
+use crate::types::{WalSeq, limits};
+
+/// Attempts when the schema or the segments change at the wrong moment.
+const TRIES_MAX: u32 = 8;
+
+/// Flushes if necessary, and returns a checkpoint of all writes acknowledged before this call, with the state it comes from.
+///
+/// Errors: as `flush`. Cancel safe when run on its own task.
+pub(crate) async fn checkpoint(namespace: &Arc<Namespace>) -> Result<(Checkpoint, Arc<State>)> {
+    for _ in 0..TRIES_MAX {
+        let before = namespace.live_view().await?;
+        let mut view = Arc::clone(&before);
+        if view.first_unflushed().is_some() {
+            flush(namespace).await?;
+            view = namespace.view();
+        }
+        // Writes during the flush are left out, so the schema must not be one of theirs.
+        let seq = match view.first_unflushed() {
+            None => view.seq,
+            Some(first) if first > before.seq && view.schema == before.schema => {
+                WalSeq(first.0 - 1)
+            }
+            Some(_) => continue,
+        };
+        return Ok((Checkpoint::of(&view.state, seq), Arc::clone(&view.state)));
+    }
+    Err(unsettled(namespace))
+}
+
+/// Creates a snapshot; with `replaces`, also over one of the same name.
+///
+/// Errors: `Conflict` if the name is taken; `InvalidRequest` at the limit; as `checkpoint`.
+pub(crate) async fn create_snapshot(
+    namespace: &Arc<Namespace>,
+    name: &str,
+    replaces: bool,
+) -> Result<Snapshot> {
+    namespace.shared.options.check_checkpoints()?;
+    let admit = |state: &State| match replaces {
+        true => Ok(()),
+        false => check_vacancy(namespace, state, name),
+    };
+    for _ in 0..TRIES_MAX {
+        let (checkpoint, flushed) = checkpoint(namespace).await?;
+        admit(&flushed)?;
+        create_manifest(&namespace.shared, namespace.id(), &flushed).await?;
+        let snapshot = Snapshot {
+            seq: checkpoint.seq,
+            manifest: flushed.seq,
+            created_at: namespace.shared.clock.now(),
+            rows: checkpoint.rows(),
+        };
+        let committed = change_snapshots(namespace, |state| {
+            admit(state)?;
+            let is_intact = state.covers(&checkpoint) && !state.has_released(snapshot.manifest);
+            Ok(is_intact.then(|| [(name.to_owned(), Some(snapshot))].into()))
+        });
+        if committed.await? {
+            return Ok(snapshot);
+        }
+    }
+    Err(unsettled(namespace))
+}
+
+fn check_vacancy(namespace: &Namespace, state: &State, name: &str) -> Result<()> {
+    if state.snapshots.contains_key(name) {
+        let message = format!(
+            "namespace `{}` already has a snapshot `{name}`",
+            namespace.name
+        );
+        return Err(Error::new(
+            ErrorKind::Conflict,
+            Code::SnapshotExists,
+            message,
+        ));
+    }
+    match state.snapshots.len() < limits::SNAPSHOTS_MAX {
+        true => Ok(()),
+        false => Err(Error::invalid(format!(
+            "namespace `{}` has the maximum of {} snapshots: delete one first",
+            namespace.name,
+            limits::SNAPSHOTS_MAX
+        ))),
+    }
+}
+
+/// Deletes a snapshot. Errors: `NotFound`, `Unavailable`, `OutcomeUnknown`.
+pub(crate) async fn delete_snapshot(namespace: &Arc<Namespace>, name: &str) -> Result<()> {
+    let snapshot = snapshot_in(&namespace.live_view().await?.state, &namespace.name, name)?;
+    let remove = |state: &State| {
+        snapshot_in(state, &namespace.name, name).map(|_| Some([(name.to_owned(), None)].into()))
+    };
+    change_snapshots(namespace, remove).await?;
+    consider_collection(namespace);
+    if let Err(error) = delete_manifests(namespace, [snapshot.manifest].into_iter()).await {
+        tracing::warn!(namespace = %namespace.name, error = %error.chain(), "manifest of a deleted snapshot is left to the next flush");
+    }
+    Ok(())
+}
+
+/// Commits the changes that `decide` derives from the newest state; `false` if it returns none. Errors: as `commit_with`.
+pub(crate) async fn change_snapshots(
+    namespace: &Arc<Namespace>,
+    decide: impl Fn(&State) -> Result<Option<BTreeMap<String, Option<Snapshot>>>> + Send + Sync,
+) -> Result<bool> {
+    let committed = commit_with(namespace, |state, batch| match state.life {
+        Lifecycle::Live => Ok(decide(state)?.map(|changes| Entry::Snapshots { batch, changes })),
+        Lifecycle::Dropped | Lifecycle::Reaped => Err(not_found(&namespace.name)),
+    });
+    Ok(committed.await?.is_some())
+}
+
+/// Checks that a state accepts changes to its documents. Errors: `NotFound`; `InvalidRequest` if it is read-only.
+pub(crate) fn check_writable(namespace: &Namespace, state: &State) -> Result<()> {
+    match state.life {
+        Lifecycle::Live if state.settings().read_only => Err(read_only()),
+        Lifecycle::Live => Ok(()),
+        Lifecycle::Dropped | Lifecycle::Reaped => Err(not_found(&namespace.name)),
+    }
+}
+
+/// Replaces all documents and the schema in one commit, and returns its position.
+///
+/// Errors: as `check_writable` and `commit_with`; `Unavailable` if `source` no longer holds the objects.
+pub(crate) async fn restore(
+    namespace: &Arc<Namespace>,
+    source: RestoreSource,
+    checkpoint: &Checkpoint,
+) -> Result<WalSeq> {
+    let committed = commit_with(namespace, |state, batch| {
+        check_writable(namespace, state)?;
+        let checkpoint = checkpoint.clone();
+        Ok(state.can_restore(source).then_some(Entry::Restore {
+            batch,
+            source,
+            checkpoint,
+        }))
+    });
+    let seq = committed.await?.ok_or_else(|| unsettled(namespace))?;
+    put_manifest(namespace, &namespace.view().state).await;
+    consider_collection(namespace);
+    Ok(seq)
+}
+
+/// The error for work that other commits kept invalidating.
+pub(crate) fn unsettled(namespace: &Namespace) -> Error {
+    Error::unavailable(format!(
+        "other requests changed namespace `{}` while this one depended on it: try again",
+        namespace.name
+    ))
+    .with_retry_after_ms(1_000)
+}

@@ -1,0 +1,121 @@
+//! Reads a log without replaying its states: finds a slot by binary search, and reads on from there.
+//!
+//! Only blocks from the floor on are sure to belong to the log, so the caller must check the floor after reading.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+
+use futures::future;
+
+use super::Wal;
+use crate::error::Result;
+use crate::format::Slot;
+use crate::lsm::{SlotHeader, State};
+use crate::types::{SlotName, WalSeq};
+
+/// Slots read at once.
+const SLOTS_AT_ONCE: u64 = 16;
+/// Bytes read at once, judging by the size of the previous slot.
+const BYTES_AT_ONCE: u64 = 32 << 20;
+
+impl Wal {
+    /// Finds the last retained slot up to `state` for which `is_early` holds, assuming that it holds for all before it.
+    ///
+    /// Errors: `Unavailable`; `Corrupted` naming the slot.
+    pub async fn last_slot(
+        &self,
+        state: &State,
+        is_early: impl Fn(&SlotHeader) -> bool + Sync,
+    ) -> Result<Option<SlotHeader>> {
+        let is_early = |header: &SlotHeader| header.seq <= state.seq && is_early(header);
+        let blocks = state.floor..state.next_slot().block + 1;
+        let head = self
+            .bisect(blocks, |block| SlotName { block, idx: 0 }, &is_early)
+            .await?;
+        let Some(head) = head else { return Ok(None) };
+        let in_block = |idx| SlotName {
+            idx: idx as u32,
+            ..head.slot
+        };
+        let later = self
+            .bisect(1..state.rotation.slots_max.into(), in_block, &is_early)
+            .await?;
+        Ok(later.or(Some(head)))
+    }
+
+    async fn bisect(
+        &self,
+        mut range: Range<u64>,
+        slot: impl Fn(u64) -> SlotName + Send,
+        is_early: &(impl Fn(&SlotHeader) -> bool + Sync),
+    ) -> Result<Option<SlotHeader>> {
+        let mut found = None;
+        while !range.is_empty() {
+            let middle = range.start.midpoint(range.end);
+            let place = slot(middle);
+            match self.read_header(place).await?.filter(is_early) {
+                Some(header) => (found, range.start) = (Some(header), middle + 1),
+                None => range.end = middle,
+            }
+        }
+        Ok(found)
+    }
+}
+
+/// A reader of consecutive slots.
+#[derive(Debug)]
+pub struct SlotReader {
+    wal: Wal,
+    /// The last slot that was fetched.
+    last: SlotHeader,
+    fetched: VecDeque<Slot>,
+}
+
+impl SlotReader {
+    /// Creates a reader of the slots after `last`.
+    pub fn after(wal: Wal, last: SlotHeader) -> Self {
+        Self {
+            wal,
+            last,
+            fetched: VecDeque::new(),
+        }
+    }
+
+    /// Reads the next slot, which must exist by `until`; `None` if it is gone. Errors: as `Wal::read_slot`.
+    pub async fn next(&mut self, until: WalSeq) -> Result<Option<Slot>> {
+        let SlotName { block, idx } = self.last.slot;
+        // A block may end after any slot.
+        for first in [
+            SlotName {
+                block,
+                idx: idx + 1,
+            },
+            SlotName {
+                block: block + 1,
+                idx: 0,
+            },
+        ] {
+            if self.fetched.is_empty() {
+                self.fetch(first, until).await?;
+            }
+        }
+        Ok(self.fetched.pop_front())
+    }
+
+    async fn fetch(&mut self, first: SlotName, until: WalSeq) -> Result<()> {
+        let fitting = (BYTES_AT_ONCE / self.last.body_bytes.max(1)).clamp(1, SLOTS_AT_ONCE);
+        let count = fitting.min(until.0.saturating_sub(self.last.seq.0)) as u32;
+        let reads =
+            (first.idx..first.idx + count).map(|idx| self.wal.read_slot(SlotName { idx, ..first }));
+        for slot in future::try_join_all(reads).await? {
+            match slot.filter(|slot| slot.header.seq == self.last.seq.next()) {
+                Some(slot) => {
+                    self.last = slot.header;
+                    self.fetched.push_back(slot);
+                }
+                None => break,
+            }
+        }
+        Ok(())
+    }
+}

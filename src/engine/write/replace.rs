@@ -1,0 +1,137 @@
+//! Commits whole documents that the engine has computed from one view, unless another write has changed one of them since.
+
+use std::sync::Arc;
+
+use super::authors::Authors;
+use super::group::check_level;
+use super::pressure::apply_backpressure;
+use crate::error::Result;
+use crate::format::Effects;
+use crate::format::wal::Body;
+use crate::lsm::Entry;
+use crate::lsm::entry::{Id16, WriteEntry};
+use crate::maintain;
+use crate::namespace::{AppendAttempt, Log, Namespace, View, ensure_effective};
+use crate::rows::{self, Fields};
+use crate::types::document::WriteOutcome;
+use crate::types::{DocId, NamespaceSchema, limits};
+
+/// New versions of documents.
+#[derive(Debug)]
+pub(crate) struct Replacement {
+    /// The schema after the commit.
+    pub(crate) schema: Arc<NamespaceSchema>,
+    /// The documents, ascending by id; `None` deletes one.
+    pub(crate) documents: Vec<(DocId, Option<Fields>)>,
+    /// The name of the API key that asked for it.
+    pub(crate) author: Option<Arc<str>>,
+}
+
+/// Commits a replacement that was computed from `read`. Returns `None` if it has to be computed again.
+///
+/// Errors: as `write`. Cancel safe when run on its own task.
+pub(crate) async fn replace(
+    namespace: &Arc<Namespace>,
+    read: &View,
+    replacement: Replacement,
+) -> Result<Option<WriteOutcome>> {
+    let shared = &namespace.shared;
+    check_level(&replacement.schema, shared.options.format_level)?;
+    apply_backpressure(namespace).await?;
+    let ids: Vec<DocId> = replacement
+        .documents
+        .iter()
+        .map(|(id, _)| id.clone())
+        .collect();
+    let (batch, is_new_schema) = (
+        Id16(shared.entropy.next_u128()),
+        replacement.schema != read.schema,
+    );
+    let (entry, effects, body) = shared
+        .compute
+        .run(move || encode(&replacement, batch, is_new_schema))
+        .await??;
+    let mut guard = namespace.lock_log().await;
+    for _ in 0..limits::LOST_SLOTS_MAX {
+        let log = guard.live().await?;
+        maintain::check_writable(namespace, &log.state)?;
+        if !is_current(log, read, &ids) {
+            return Ok(None);
+        }
+        let (tried, due) = guard
+            .append(Some(batch), entry.clone(), effects.clone(), body.clone())
+            .await?;
+        maintain::after_commit(namespace, due);
+        if let AppendAttempt::Committed(seq, applied) = tried {
+            ensure_effective(seq, applied)?;
+            let outcome = WriteOutcome {
+                seq,
+                rows_upserted: Some(effects.n_upserts() as u64),
+                rows_deleted: Some(effects.n_deletes() as u64),
+                bytes_written: effects.upserts.as_ref().map_or(0, rows::logical_bytes),
+                ..WriteOutcome::default()
+            };
+            shared.metrics.write.count_rows(&outcome);
+            return Ok(Some(outcome));
+        }
+    }
+    Ok(None)
+}
+
+/// Whether the tail proves that no entry since `read` has changed the schema or one of `ids`.
+fn is_current(log: &Log, read: &View, ids: &[DocId]) -> bool {
+    let flushed = log.state.flushed_seq;
+    // A bulk load that was claimed at `read` is flushed up to it, and adds rows.
+    let is_in_tail = flushed < read.seq || flushed == read.state.flushed_seq;
+    let touched = log
+        .tail
+        .view(log.state.seq)
+        .touched
+        .between(read.seq, log.state.seq);
+    let mut touched = touched.iter().flat_map(|(_, ids)| rows::ids_of(ids));
+    is_in_tail
+        && log.state.schema == read.schema
+        && !touched.any(|id| ids.binary_search(&id).is_ok())
+}
+
+fn encode(
+    replacement: &Replacement,
+    batch: Id16,
+    is_new_schema: bool,
+) -> Result<(Entry, Effects, Body)> {
+    let Replacement {
+        schema,
+        documents,
+        author,
+    } = replacement;
+    let upserts: Vec<(&DocId, &Fields)> = documents
+        .iter()
+        .filter_map(|(id, fields)| Some((id, fields.as_ref()?)))
+        .collect();
+    let deletes: Vec<DocId> = documents
+        .iter()
+        .filter(|(_, fields)| fields.is_none())
+        .map(|(id, _)| id.clone())
+        .collect();
+    let effects = Effects {
+        upserts: (!upserts.is_empty())
+            .then(|| rows::fields::of_fields(schema, &upserts))
+            .transpose()?,
+        deletes: deletes
+            .first()
+            .map(|first| rows::id_array(first.kind(), &deletes))
+            .transpose()?,
+    };
+    let mut authors = Authors::default();
+    authors.add(author.as_ref());
+    authors.count_rows(0, upserts.len());
+    deletes.iter().for_each(|_| authors.count_delete(0));
+    let entry = Entry::Write(WriteEntry {
+        batch,
+        keyed: Vec::new(),
+        schema: is_new_schema.then(|| Arc::clone(schema)),
+        authors: authors.of_entry(),
+    });
+    let body = Body::encode(&entry, &effects)?;
+    Ok((entry, effects, body))
+}
