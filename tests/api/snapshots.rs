@@ -138,8 +138,14 @@ async fn as_of_a_time_reads_the_last_commit_at_or_before_it() {
                 "{second}"
             );
         }
-        rig.refused("POST", QUERY, at("2025-12-31"), 410, "no longer retained")
-            .await;
+        rig.refused(
+            "POST",
+            QUERY,
+            at("2025-12-31"),
+            410,
+            "created at 2026-01-01",
+        )
+        .await;
     })
     .await;
 }

@@ -214,8 +214,10 @@ impl Namespace {
         if newest.state.life != Lifecycle::Live {
             return Ok(newest);
         }
-        // Position 0 precedes the namespace.
-        if seq == WalSeq(0) || as_of.namespace.is_some_and(|other| other != self.id()) {
+        if seq == WalSeq(0) {
+            return Err(not_created(&self.name, &newest.state));
+        }
+        if as_of.namespace.is_some_and(|other| other != self.id()) {
             return Err(not_retained(&self.name, seq, newest.seq));
         }
         if newest.seq == seq {
@@ -287,6 +289,18 @@ fn gone(name: &NamespaceName, at: impl std::fmt::Display, newest: WalSeq) -> Err
         format!("the state of namespace `{name}` at {at} is no longer retained: restart from the newest state, at {newest}"),
     )
     .with_fact(Fact::NewestSeq(newest))
+}
+
+/// The error for position 0, which precedes the namespace.
+fn not_created(name: &NamespaceName, newest: &State) -> Error {
+    let created_at = newest.created_at.to_rfc3339();
+    Error::new(
+        ErrorKind::Gone,
+        Code::StateNotRetained,
+        format!("namespace `{name}` did not exist at that point: it was created at {created_at}"),
+    )
+    .with_fact(Fact::NewestSeq(newest.seq))
+    .with_fact(Fact::Seq(WalSeq(0)))
 }
 
 fn not_reached(seq: WalSeq, newest: WalSeq) -> Error {
