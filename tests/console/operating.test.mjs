@@ -67,7 +67,8 @@ test("the reference finds operations by their fields, and its examples are accep
   const page = await visit(t, server, "/docs");
   await call(server, "POST", "/v2/namespaces/scratch", { upsert_rows: [{ id: 1, title: "Moby-Dick" }] });
   await call(server, "POST", "/v2/namespaces/draft", { branch_from_namespace: "scratch" });
-  for (const kind of ["snapshots", "backups"]) await call(server, "POST", `/v1/namespaces/scratch/${kind}`, { name: "scratch" });
+  for (const kind of ["snapshots", "backups"])
+    await call(server, "POST", `/v1/namespaces/scratch/${kind}`, { name: "scratch" });
   await type(page, "Search operations and fields", "UPSERT_ROWS");
   assert.deepEqual(await texts(page, ".operation:visible > summary > code"), ["/v2/namespaces/{ns}"]);
   await type(page, "Search operations and fields", "");
