@@ -309,6 +309,21 @@ async fn copy_from_another_bucket_includes_its_tail_and_leaves_it_untouched() {
 }
 
 #[tokio::test]
+async fn source_of_the_clients_calls_may_be_bare_or_in_the_field_of_a_write() {
+    let rig = Rig::new();
+    rig.write(json!({"upsert_rows": [{"id": 1}]})).await;
+    let bare = json!({"source_namespace": "t"});
+    for call in ["branch", "copy"] {
+        let field = format!("{call}_from_namespace");
+        let bodies = [bare.clone(), json!({&field: bare}), json!({&field: "t"})];
+        for (n, body) in bodies.into_iter().enumerate() {
+            let path = format!("/v2/namespaces/{call}{n}?stainless_overload={call}From");
+            assert_eq!(rig.ok("POST", &path, body).await["rows_affected"], 1);
+        }
+    }
+}
+
+#[tokio::test]
 async fn copy_is_polled_if_the_client_prefers_that() {
     let rig = Rig::new();
     fill(&rig).await;

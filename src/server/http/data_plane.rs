@@ -46,7 +46,7 @@ pub(super) async fn write(
     let key = idempotency_text(&headers)?;
     let ((body, key), _reservation) = sent
         .parse(&state, move |bytes, meter| {
-            // The clients' `branch_from` and `copy_from` send the same bare body, and differ only in this parameter.
+            // The clients' `branch_from` and `copy_from` may send the same bare body, and differ only in this parameter.
             let mut parameters = parameters.iter().flat_map(|text| text.split('&'));
             let body = match parameters.find_map(|one| one.strip_prefix("stainless_overload=")) {
                 Some("branchFrom") => WriteBody::Fork(Fork::Branch(parse_branch(bytes, meter)?)),

@@ -156,6 +156,72 @@ def copies_and_branches_work_in_every_form(fixture: Fixture) -> None:
     raises(turbopuffer.NotFoundError, lambda: target.poll_copy_from(token="token"), "has no operation")
 
 
+def asynchronous_client_does_the_same(fixture: Fixture) -> None:
+    async def story() -> None:
+        options = {"api_key": "any-key", "base_url": fixture.server.url, "max_retries": 0}
+        async with turbopuffer.AsyncTurbopuffer(**options) as client:
+            ns = client.namespace("asynchronous")
+            equal(await ns.exists(), False)
+            reply = await ns.write(
+                upsert_rows=[{"id": n, "vector": [float(n), 0.0]} for n in range(20)],
+                distance_metric="euclidean_squared",
+            )
+            equal(reply.rows_upserted, 20)
+            queries = [ns.query(rank_by=("vector", "ANN", [float(n), 0.0]), limit=1) for n in range(20)]
+            equal([ids(answer) for answer in await asyncio.gather(*queries)], [[n] for n in range(20)])
+            several = await ns.multi_query(queries=[{"rank_by": BY_ID, "limit": 2}] * 2)
+            equal([ids(result) for result in several.results], [[0, 1]] * 2)
+            names = [summary.id async for summary in client.namespaces(prefix="asyn", page_size=1)]
+            equal(names, ["asynchronous"])
+            equal((await ns.metadata()).approx_row_count, 20)
+            equal((await ns.delete_all()).status, "OK")
+            equal(await ns.exists(), False)
+
+    asyncio.run(story())
+
+
+def strict_client_accepts_every_answer(fixture: Fixture) -> None:
+    """By default this client checks nothing of what it is answered; here it demands every field of its types."""
+    client = fixture.server.client(_strict_response_validation=True)
+    ns = client.namespace("strict")
+    rows = [{"id": n, "vector": [float(n), 1.0], "n": n, "tags": ["a"], "b": "AAA="} for n in range(9)]
+    by_vector = {"rank_by": ("vector", "ANN", [1.0, 1.0]), "limit": 5, "include_attributes": True}
+    by_id = {"rank_by": BY_ID, "limit": 2}
+    count = {"rows": ("Count",)}
+    for call in (
+        lambda: ns.write(
+            upsert_rows=rows,
+            distance_metric="cosine_distance",
+            schema={"b": "bytes", "r": {"type": "string", "regex": True}},
+            return_affected_ids=True,
+        ),
+        lambda: ns.write(
+            delete_by_filter=("n", "Eq", 3),
+            patch_by_filter={"filters": ("n", "Eq", 4), "patch": {"n": 5}},
+            return_affected_ids=True,
+        ),
+        lambda: ns.query(**by_vector),
+        lambda: ns.query(**by_vector, vector_encoding="base64"),
+        lambda: ns.query(aggregate_by=count),
+        lambda: ns.query(aggregate_by=count, group_by=["n"]),
+        lambda: ns.multi_query(queries=[by_id, by_vector]),
+        lambda: ns.multi_query(queries=[by_id, by_vector], rerank_by=("RRF",)),
+        lambda: ns.explain_query(**by_id),
+        lambda: ns.recall(num=2, include_ground_truth=True),
+        ns.schema,
+        lambda: ns.update_schema(schema={"n": {"type": "int", "filterable": False}}),
+        lambda: ns.update_metadata(pinning=True, read_only=True),
+        ns.metadata,
+        ns.hint_cache_warm,
+        lambda: list(client.namespaces()),
+        ns.delete_all,
+    ):
+        call()
+
+
+# ---------------------------------------------------------------------------------------- errors
+
+
 def refusals_are_not_retried(fixture: Fixture) -> None:
     # A client as people make it, with its four retries.
     ns = fixture.server.client(max_retries=4).namespace("source")

@@ -132,18 +132,28 @@ impl NameOr<BranchSource> {
     }
 }
 
-/// Parses the body of the clients' `copy_from` and `start_copy_from`: the options of the source, bare or in a write's field.
+/// Parses the body of the clients' `copy_from` and `start_copy_from`.
 pub(in crate::http) fn parse_copy(body: &[u8], meter: &Meter) -> Result<CopyRequest> {
-    const FIELD: &str = "copy_from_namespace";
-    let entries: Map<String, Value> = parse_object(body, meter)?;
-    match entries.get(FIELD) {
-        Some(_) if entries.len() > 1 => Err(invalid(FIELD, "expected no other field beside it")),
-        Some(source) => NameOr::<CopySource>::from_json(FIELD, source)?.into_copy(FIELD),
-        None => NameOr::Options(CopySource::read("", &entries)?).into_copy(""),
-    }
+    let (source, path) = parse_source::<CopySource>("copy_from_namespace", body, meter)?;
+    source.into_copy(path)
 }
 
 /// Parses the body of the clients' `branch_from`.
 pub(in crate::http) fn parse_branch(body: &[u8], meter: &Meter) -> Result<NamespaceName> {
-    NameOr::Options(BranchSource::read("", &parse_object(body, meter)?)?).into_name("")
+    let (source, path) = parse_source::<BranchSource>("branch_from_namespace", body, meter)?;
+    source.into_name(path)
+}
+
+/// Parses a source and returns its path. Some clients send its options bare, others in the `field` of a write.
+fn parse_source<T: for<'a> Object<'a> + for<'a> FromJson<'a>>(
+    field: &'static str,
+    body: &[u8],
+    meter: &Meter,
+) -> Result<(NameOr<T>, &'static str)> {
+    let entries: Map<String, Value> = parse_object(body, meter)?;
+    match entries.get(field) {
+        Some(_) if entries.len() > 1 => Err(invalid(field, "expected no other field beside it")),
+        Some(source) => Ok((NameOr::from_json(field, source)?, field)),
+        None => Ok((NameOr::Options(T::read("", &entries)?), "")),
+    }
 }
