@@ -1,6 +1,6 @@
 //! Takes back writes by committing the documents as they would be without them.
 //!
-//! One pass over the log finds the documents. Another, for each commit's worth of them, folds their versions.
+//! A first pass over the log finds the documents. Another, for each commit's worth of them, folds their versions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
