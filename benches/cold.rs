@@ -24,8 +24,7 @@ use axum::http::Request;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use chance::chance;
-use elacsym::access::Keyring;
-use elacsym::config::ServerSettings;
+use elacsym::config::{ServerSettings, Settings};
 use elacsym::engine::{Engine, EngineOptions, World};
 use elacsym::http::{App, router};
 use elacsym::runtime::{ComputePool, MemoryBudget, OsEntropy, SystemClock};
@@ -33,6 +32,7 @@ use elacsym::store::Bucket;
 use elacsym::store::count::CountingLayer;
 use elacsym::store::local::LocalBucket;
 use elacsym::telemetry::Metrics;
+use elacsym::tenancy::Tenancy;
 use serde_json::{Value, json};
 use tower::ServiceExt;
 
@@ -76,15 +76,16 @@ fn server(bucket: &Arc<dyn Bucket>) -> Router {
         compute: Arc::new(ComputePool::new(0).expect("threads")),
         metrics: Arc::new(Metrics::new().expect("metrics")),
     };
+    let engine = Engine::new(world.clone(), EngineOptions::default());
     router(App {
-        keyring: Arc::new(Keyring::from_digests(&[]).expect("no keys")),
+        tenancy: Arc::new(Tenancy::new(&engine, &Settings::default()).expect("valid settings")),
         metrics: Arc::clone(&world.metrics),
         budget: MemoryBudget::new("request bodies", 1 << 30, 1_000),
         compute: Arc::clone(&world.compute),
         settings: Arc::new(ServerSettings::default()),
         clock: Arc::clone(&world.clock),
         entropy: Arc::clone(&world.entropy),
-        engine: Engine::new(world, EngineOptions::default()),
+        engine,
     })
 }
 

@@ -20,13 +20,13 @@ use std::time::{Duration, Instant};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use elacsym::access::Keyring;
-use elacsym::config::ServerSettings;
+use elacsym::config::{ServerSettings, Settings};
 use elacsym::engine::{Engine, EngineOptions, World};
 use elacsym::http::{App, router, serve};
 use elacsym::runtime::{ComputePool, EventLoops, MemoryBudget, OsEntropy, SystemClock};
 use elacsym::store::local::LocalBucket;
 use elacsym::telemetry::Metrics;
+use elacsym::tenancy::Tenancy;
 use elacsym::types::{Clock, Entropy};
 
 /// The same allocator as the server binary.
@@ -127,9 +127,10 @@ async fn start(bucket: &Path) -> String {
         compute: Arc::clone(&compute),
         metrics: Arc::clone(&metrics),
     };
+    let engine = Engine::new(world, EngineOptions::default());
     let app = router(App {
-        engine: Engine::new(world, EngineOptions::default()),
-        keyring: Arc::new(Keyring::new(Vec::new())),
+        engine: engine.clone(),
+        tenancy: Arc::new(Tenancy::new(&engine, &Settings::default()).expect("valid settings")),
         metrics,
         budget: MemoryBudget::new("request bodies", 512 << 20, 1_000),
         compute,

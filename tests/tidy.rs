@@ -56,6 +56,7 @@ fn effects_are_confined() {
     assert_none(&[
         each(".rs", confinement::check_pure),
         each(".rs", confinement::check_exclusive),
+        each(".rs", confinement::check_tenant),
         each(".rs", confinement::check_unsafe),
         each(".rs", confinement::check_select),
     ]);

@@ -5,6 +5,7 @@ pub mod cli;
 pub mod files;
 pub mod http;
 pub mod observability;
+pub mod tenancy;
 
 #[doc(hidden)]
 pub use elacsym_engine::{

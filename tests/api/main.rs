@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::http::{Method, Request, Response, StatusCode, header};
-use elacsym::access::Keyring;
-use elacsym::config::ServerSettings;
+use elacsym::config::{KeyDigest, ServerSettings, Settings};
 use elacsym::engine::Engine;
 use elacsym::http::{App, router};
 use elacsym::runtime::{ComputePool, MemoryBudget, SeededEntropy, SystemClock};
 use elacsym::telemetry::Metrics;
+use elacsym::tenancy::Tenancy;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use http_body_util::BodyExt;
@@ -52,6 +52,7 @@ mod snapshots;
 #[path = "../s3/store.rs"]
 mod store;
 mod streams;
+mod tenancy;
 mod text;
 mod undo;
 mod vecstore;
@@ -66,23 +67,32 @@ async fn app(digests: &[&str]) -> axum::Router {
 }
 
 fn app_over(engine: Engine, digests: &[&str]) -> axum::Router {
-    let digests: Vec<String> = digests.iter().map(|digest| (*digest).to_owned()).collect();
+    let mut settings = Settings::default();
+    settings.auth.key_digests = digests
+        .iter()
+        .map(|digest| KeyDigest::parse(digest).expect("a digest"))
+        .collect();
+    router(state_over(engine, &settings))
+}
+
+fn state_over(engine: Engine, settings: &Settings) -> App {
+    let tenancy = Arc::new(Tenancy::new(&engine, settings).expect("valid settings"));
     let settings = ServerSettings {
         max_body_bytes: BODY_BYTES_MAX,
         // A stalled machine must not fail these tests.
         request_timeout_ms: 600_000,
         ..ServerSettings::default()
     };
-    router(App {
+    App {
         engine,
-        keyring: Arc::new(Keyring::from_digests(&digests).expect("digests")),
+        tenancy,
         metrics: Arc::new(Metrics::new().expect("metrics")),
         budget: MemoryBudget::new("request bodies", 64 << 20, 100),
         compute: Arc::new(ComputePool::inline()),
         settings: Arc::new(settings),
         clock: Arc::new(SystemClock::default()),
         entropy: Arc::new(SeededEntropy::new(1)),
-    })
+    }
 }
 
 async fn send(app: &axum::Router, request: Request<Body>) -> (StatusCode, Response<()>, Value) {

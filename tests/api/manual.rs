@@ -8,7 +8,7 @@ use tower::ServiceExt;
 use super::request;
 use super::rig::{Rig, includes};
 
-const PAGES: [&str; 9] = [
+const PAGES: [&str; 11] = [
     "documents",
     "search",
     "estimates",
@@ -18,6 +18,8 @@ const PAGES: [&str; 9] = [
     "snapshots",
     "backups",
     "history",
+    "keys",
+    "tenants",
 ];
 
 /// Splits shell text into words; the examples use only single quotes, comments and line continuations.

@@ -14,7 +14,7 @@ use tower::ServiceExt;
 use super::rig::{QUERY, Rig, assert_includes};
 use super::{DIGEST, app_over, request};
 
-type Socket = WebSocketStream<TcpStream>;
+pub(super) type Socket = WebSocketStream<TcpStream>;
 
 async fn hundred() -> Rig {
     let rig = Rig::new();
@@ -68,7 +68,7 @@ async fn event_stream_has_a_message_for_each_row_then_the_rest_of_the_response()
 }
 
 /// Runs `client` against a server on a loopback port.
-async fn serving(app: axum::Router, client: impl AsyncFnOnce(String)) {
+pub(super) async fn serving(app: axum::Router, client: impl AsyncFnOnce(String)) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let (address, loops) = (
         listener.local_addr().expect("an address").to_string(),
@@ -80,7 +80,7 @@ async fn serving(app: axum::Router, client: impl AsyncFnOnce(String)) {
     }
 }
 
-async fn connect(
+pub(super) async fn connect(
     address: &str,
     path: &str,
     headers: &[(&'static str, &str)],
@@ -106,7 +106,7 @@ async fn connect(
 }
 
 /// Sends a query; returns its rows and the message that ends them.
-async fn converse(socket: &mut Socket, query: impl ToString) -> (Vec<Value>, Value) {
+pub(super) async fn converse(socket: &mut Socket, query: impl ToString) -> (Vec<Value>, Value) {
     socket
         .send(Message::text(query.to_string()))
         .await

@@ -8,7 +8,7 @@ use elacsym::format::wal::{self, Slot};
 use elacsym::format::{deletions, dirty, frame, joined, manifest};
 use elacsym::types::SlotHash;
 
-use super::{segment, values};
+use super::{access, segment, values};
 
 /// A stored object of version 1.
 pub(crate) struct Golden {
@@ -68,6 +68,36 @@ pub(crate) const GOLDENS: &[Golden] = &[
         "joined",
         || joined::encode(&segment::joined()),
         |bytes| Ok(joined::decode("joined", bytes)? == segment::joined()),
+    ),
+    enveloped(
+        "access-put-key",
+        || record::encode(&access::entries()[0]),
+        |bytes| Ok(access::entries()[0] == decode("access-put-key", bytes)?),
+    ),
+    enveloped(
+        "access-remove-key",
+        || record::encode(&access::entries()[1]),
+        |bytes| Ok(access::entries()[1] == decode("access-remove-key", bytes)?),
+    ),
+    enveloped(
+        "access-put-tenant",
+        || record::encode(&access::entries()[2]),
+        |bytes| Ok(access::entries()[2] == decode("access-put-tenant", bytes)?),
+    ),
+    enveloped(
+        "access-remove-tenant",
+        || record::encode(&access::entries()[3]),
+        |bytes| Ok(access::entries()[3] == decode("access-remove-tenant", bytes)?),
+    ),
+    enveloped(
+        "checkpoint",
+        || record::encode(&access::checkpoint()),
+        |bytes| Ok(access::checkpoint() == decode("checkpoint", bytes)?),
+    ),
+    enveloped(
+        "usage",
+        || record::encode(&access::usage()),
+        |bytes| Ok(access::usage() == decode("usage", bytes)?),
     ),
     enveloped(
         "marker",

@@ -4,6 +4,7 @@
 //! A golden is never rewritten. A new version of an object adds `v2.bin` beside `v1.bin`; whole stores are in
 //! `bucket/`.
 
+mod access;
 mod bucket;
 mod campaign;
 mod damage;

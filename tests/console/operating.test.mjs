@@ -69,6 +69,7 @@ test("the reference finds operations by their fields, and its examples are accep
   await call(server, "POST", "/v2/namespaces/draft", { branch_from_namespace: "scratch" });
   for (const kind of ["snapshots", "backups"])
     await call(server, "POST", `/v1/namespaces/scratch/${kind}`, { name: "scratch" });
+  await call(server, "POST", "/v1/admin/keys", { name: "scratch", role: "read", namespaces: ["scratch"] });
   await type(page, "Search operations and fields", "UPSERT_ROWS");
   assert.deepEqual(await texts(page, ".operation:visible > summary > code"), ["/v2/namespaces/{ns}"]);
   await type(page, "Search operations and fields", "");

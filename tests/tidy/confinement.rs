@@ -69,10 +69,16 @@ const EXCLUSIVE: &[(&str, &[&str], &str)] = &[
 const UNSAFE_FOLDERS: &[&str] = &["src/core/vector/kernel/"];
 
 /// Other files that may contain `unsafe`, with the reason.
-const UNSAFE_FILES: &[(&str, &str)] = &[(
-    "src/engine/runtime/allocator.rs",
-    "calls mimalloc and `madvise`",
-)];
+const UNSAFE_FILES: &[(&str, &str)] = &[
+    (
+        "src/engine/runtime/allocator.rs",
+        "calls mimalloc and `madvise`",
+    ),
+    (
+        "src/engine/runtime/scheduler.rs",
+        "calls `sched_setscheduler` and `clock_gettime`",
+    ),
+];
 
 /// Checks that pure modules use no impure name.
 pub(crate) fn check_pure(path: &str, text: &str) -> Vec<String> {
@@ -118,6 +124,17 @@ pub(crate) fn check_exclusive(path: &str, text: &str) -> Vec<String> {
         }
     }
     violations
+}
+
+/// Checks that HTTP handlers query and write only through `Tenant`, which applies row security policies and quotas.
+pub(crate) fn check_tenant(path: &str, text: &str) -> Vec<String> {
+    let code: String = code_only(text).split_whitespace().collect();
+    let is_handler = module_of(path) == Some("http") && !path.ends_with("/tenant.rs");
+    let calls = ["engine.query(", "engine.query_one(", "engine.write("].into_iter();
+    calls
+        .filter(|call| is_handler && code.contains(call))
+        .map(|call| format!("{path}: `{call})` bypasses `Tenant`"))
+        .collect()
 }
 
 /// Checks that `unsafe` appears only in the listed files.
@@ -215,4 +232,11 @@ fn unbiased_select_in_the_engine_is_found() {
     ] {
         assert_eq!(check_select(exempt, unbiased), [""; 0]);
     }
+}
+
+#[test]
+fn query_that_bypasses_the_tenant_is_found() {
+    let text = "state\n    .engine\n    .query(&name, &request)";
+    assert_eq!(check_tenant("src/server/http/export.rs", text).len(), 1);
+    assert_eq!(check_tenant("src/server/http/tenant.rs", text), [""; 0]);
 }

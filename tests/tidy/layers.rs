@@ -41,10 +41,11 @@ const LAYERS: &[(&str, &str)] = &[
     ("db",               "CORE IO engine background"),
     // Server. `http` needs `runtime` for the memory permits of request bodies, and `text` for highlights.
     // `observability` needs `runtime` for a timer.
-    ("access",           "BASE config"),
+    ("access",           "BASE config runtime store filter format"),
+    ("tenancy",          "BASE config runtime store query format engine access"),
     ("observability",    "BASE config telemetry runtime"),
-    ("http",             "BASE ENGINE config telemetry runtime text filter query files access"),
-    ("cli",              "CORE IO STORAGE ENGINE files access observability http"),
+    ("http",             "BASE ENGINE config telemetry runtime text filter query format files access tenancy"),
+    ("cli",              "CORE IO STORAGE ENGINE files access tenancy observability http"),
 ];
 
 /// Abbreviations for sets of modules in [`LAYERS`].

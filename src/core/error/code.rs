@@ -30,6 +30,10 @@ pub enum Code {
     DocumentNotFound,
     /// Another server flushed first, or aborted this flush's claim.
     FlushSuperseded,
+    /// The API key or token does not allow the request.
+    Forbidden,
+    /// The headers exceed the size limit.
+    HeadersTooLarge,
     /// The idempotency key was used with another body.
     IdempotencyKeyReused,
     /// The query needs an index that is still being built.
@@ -44,6 +48,10 @@ pub enum Code {
     InvalidRequest,
     /// The store's URL or options are invalid.
     InvalidStoreUrl,
+    /// An API key of this name exists.
+    KeyExists,
+    /// The API key does not exist.
+    KeyNotFound,
     /// The request has the wrong shape.
     Malformed,
     /// A branch and its source changed the same documents.
@@ -58,10 +66,14 @@ pub enum Code {
     NamespaceExists,
     /// The namespace does not exist.
     NamespaceNotFound,
+    /// The namespace is marked for deletion.
+    NamespacePendingDeletion,
     /// The namespace is read-only.
     NamespaceReadOnly,
     /// The namespace's undelete period is over.
     NamespaceReaped,
+    /// The namespace is suspended.
+    NamespaceSuspended,
     /// No credentials were found for the store.
     NoCredentials,
     /// The route does not exist.
@@ -78,6 +90,10 @@ pub enum Code {
     OperationNotFound,
     /// The write may or may not have been committed.
     OutcomeUnknown,
+    /// The request exceeds a quota of its namespace.
+    QuotaExceeded,
+    /// The namespace has used up its requests per second.
+    RateLimited,
     /// A server returned an error to the command line.
     ServerRefused,
     /// A snapshot of this name exists.
@@ -94,6 +110,8 @@ pub enum Code {
     TailFull,
     /// The request exceeds a memory or size limit.
     TooLarge,
+    /// The limit of open connections is reached.
+    TooManyConnections,
     /// The limit of concurrent queries is reached.
     TooManyQueries,
     /// The API key is missing or invalid.
@@ -128,6 +146,8 @@ impl Code {
             Self::DataCorrupt => "data_corrupt",
             Self::DocumentNotFound => "document_not_found",
             Self::FlushSuperseded => "flush_superseded",
+            Self::Forbidden => "forbidden",
+            Self::HeadersTooLarge => "headers_too_large",
             Self::IdempotencyKeyReused => "idempotency_key_reused",
             Self::IndexBuilding => "index_building",
             Self::Internal => "internal",
@@ -135,6 +155,8 @@ impl Code {
             Self::InvalidNamespaceName => "invalid_namespace_name",
             Self::InvalidRequest => "invalid_request",
             Self::InvalidStoreUrl => "invalid_store_url",
+            Self::KeyExists => "key_exists",
+            Self::KeyNotFound => "key_not_found",
             Self::Malformed => "malformed",
             Self::MergeConflict => "merge_conflict",
             Self::MethodNotAllowed => "method_not_allowed",
@@ -142,8 +164,10 @@ impl Code {
             Self::NamespaceCaseConflict => "namespace_case_conflict",
             Self::NamespaceExists => "namespace_exists",
             Self::NamespaceNotFound => "namespace_not_found",
+            Self::NamespacePendingDeletion => "namespace_pending_deletion",
             Self::NamespaceReadOnly => "namespace_read_only",
             Self::NamespaceReaped => "namespace_reaped",
+            Self::NamespaceSuspended => "namespace_suspended",
             Self::NoCredentials => "no_credentials",
             Self::NoSuchRoute => "no_such_route",
             Self::NotJson => "not_json",
@@ -152,6 +176,8 @@ impl Code {
             Self::ObjectNotFound => "object_not_found",
             Self::OperationNotFound => "operation_not_found",
             Self::OutcomeUnknown => "outcome_unknown",
+            Self::QuotaExceeded => "quota_exceeded",
+            Self::RateLimited => "rate_limited",
             Self::ServerRefused => "server_refused",
             Self::SnapshotExists => "snapshot_exists",
             Self::SnapshotNotFound => "snapshot_not_found",
@@ -160,6 +186,7 @@ impl Code {
             Self::StoreUnfit => "store_unfit",
             Self::TailFull => "tail_full",
             Self::TooLarge => "too_large",
+            Self::TooManyConnections => "too_many_connections",
             Self::TooManyQueries => "too_many_queries",
             Self::Unauthenticated => "unauthenticated",
             Self::Unavailable => "unavailable",

@@ -34,6 +34,8 @@ pub enum Fact {
     Problem(String),
     /// The size limit of a request, in bytes.
     Limit(u64),
+    /// The name of the quota that is exceeded.
+    Quota(&'static str),
     /// The size limit of a write by filter.
     MostBytes(u64),
     /// The size of the tail.
@@ -75,6 +77,7 @@ impl Fact {
             Self::Feature(value) => ("feature", value),
             Self::Problem(value) => ("problem", value),
             Self::Limit(value) => ("limit", value),
+            Self::Quota(value) => ("quota", value),
             Self::MostBytes(value) => ("most_bytes", value),
             Self::TailBytes(value) => ("tail_bytes", value),
             Self::Seq(value) => ("seq", value),

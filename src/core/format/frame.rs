@@ -50,6 +50,12 @@ pub enum ObjectKind {
     Backup = 12,
     /// The contents of a backup.
     BackupManifest = 13,
+    /// An entry of the access log.
+    AccessEntry = 14,
+    /// The keys and tenants at an entry of the access log.
+    AccessCheckpoint = 15,
+    /// Usage counters.
+    Usage = 16,
 }
 
 /// Wraps a payload of level 1.

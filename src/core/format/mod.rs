@@ -6,6 +6,7 @@
 // These lints enforce that offsets are bounds-checked.
 #![deny(clippy::unwrap_used, clippy::indexing_slicing)]
 
+pub mod access;
 pub mod backup;
 pub mod deletions;
 pub mod dirty;
@@ -18,6 +19,7 @@ pub mod path;
 pub mod record;
 pub mod references;
 pub mod segment;
+pub mod usage;
 pub mod wal;
 
 pub use effects::Effects;

@@ -10,6 +10,7 @@ use super::search::SearchQuery;
 use crate::text::HighlightOptions;
 use crate::types::document::RawValue;
 use crate::types::filter::Filter;
+use crate::types::policy::RowPolicy;
 use crate::types::{DistanceMetric, NamespaceId, Timestamp, WalSeq};
 
 pub use score::{Curve, ScoreExpr};
@@ -315,6 +316,8 @@ pub struct QueryRequest {
     pub plan: Option<Plan>,
     /// The target mean recall of approximate searches; `None` for 0.98.
     pub target_recall: Option<f64>,
+    /// The reader's row security policy; `None` shows everything.
+    pub policy: Option<Arc<RowPolicy>>,
 }
 
 impl Subquery {
@@ -444,6 +447,7 @@ impl QueryRequest {
             allow_degraded: false,
             plan: None,
             target_recall: None,
+            policy: None,
         }
     }
 }

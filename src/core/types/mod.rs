@@ -13,6 +13,8 @@ pub mod map;
 pub mod nesting;
 pub mod operation;
 pub mod order_bits;
+pub mod policy;
+pub mod quota;
 pub mod schema;
 pub mod segment;
 pub mod settings;

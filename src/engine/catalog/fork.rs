@@ -117,6 +117,7 @@ impl Catalog {
             let (vacancy, chosen) =
                 future::join(self.vacancy(target), branch_point(source, snapshot)).await;
             let ((checkpoint, snapshot), vacancy) = (chosen?, vacancy?);
+            self.shared.quotas.check(target, &checkpoint)?;
             let fork = self.begin_fork(vacancy, Some(source.id())).await?;
             let parent = Parent {
                 namespace: source.id(),

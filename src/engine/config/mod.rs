@@ -4,6 +4,7 @@
 //! Must not know: what the settings are used for, async, HTTP. Only `load.rs` touches a file or the environment.
 //! Read `sections.rs` first, then `load::load`.
 
+mod access;
 mod environment;
 mod keys;
 pub mod load;
@@ -17,15 +18,16 @@ mod tests;
 
 use serde::Serialize;
 
+pub use access::{AuthSettings, JwtSettings, QuotaSettings, TlsSettings, UsageSettings};
 pub use environment::Environment;
 pub use load::{from_options, load, resolve};
 pub use sections::{
-    AUTO, AuthSettings, BackgroundSettings, BackupSettings, BulkSettings, CacheSettings,
-    CompactionSettings, ComputeSettings, FlushSettings, GcSettings, LogSettings,
-    MaintenanceSettings, MetricsSettings, QuerySettings, RemoteSettings, RetentionSettings,
-    ServerSettings, StorageSettings, TailSettings, WalSettings,
+    AUTO, BackgroundSettings, BackupSettings, BulkSettings, CacheSettings, CompactionSettings,
+    ComputeSettings, FlushSettings, GcSettings, LogSettings, MaintenanceSettings, MetricsSettings,
+    QuerySettings, RemoteSettings, RetentionSettings, ServerSettings, StorageSettings,
+    TailSettings, WalSettings,
 };
-pub use values::{ConsoleMode, Freshness, KeyDigest, LogFormat, Secret};
+pub use values::{ConsoleMode, Freshness, KeyDigest, LogFormat, Price, Secret};
 
 /// The resolved, immutable settings. Serialises in the shape of the file, with secrets redacted.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]
@@ -34,8 +36,16 @@ pub struct Settings {
     pub server: ServerSettings,
     /// The bucket.
     pub storage: StorageSettings,
-    /// Authentication.
+    /// API keys.
     pub auth: AuthSettings,
+    /// JSON Web Tokens.
+    pub jwt: JwtSettings,
+    /// HTTPS.
+    pub tls: TlsSettings,
+    /// Quotas.
+    pub quota: QuotaSettings,
+    /// Usage metering.
+    pub usage: UsageSettings,
     /// Logging.
     pub log: LogSettings,
     /// The `/metrics` endpoint.
@@ -71,6 +81,13 @@ pub struct Settings {
     /// Cloud provider and OpenTelemetry variables.
     #[serde(skip)]
     pub environment: Environment,
+}
+
+impl Settings {
+    /// Whether a request needs no key.
+    pub fn is_open(&self) -> bool {
+        self.auth.key_digests.is_empty() && !self.auth.required && self.jwt.jwks.is_none()
+    }
 }
 
 /// The names of all keys as `section.key`, in file order.

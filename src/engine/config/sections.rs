@@ -4,7 +4,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use serde::Serialize;
 
-use super::values::{ConsoleMode, Freshness, KeyDigest, LogFormat, Secret};
+use super::values::{ConsoleMode, Freshness, LogFormat, Secret};
 use crate::types::limits;
 
 /// `[server]`: the HTTP server.
@@ -23,6 +23,11 @@ pub struct ServerSettings {
     pub shutdown_grace_ms: u64,
     /// Threshold for logging slow requests, milliseconds. Default 500: rare on a warm node.
     pub slow_request_ms: u64,
+    /// Open connections, above which new ones are refused. Default 10,000: each holds a file descriptor and buffers.
+    pub max_connections: usize,
+    /// Time after which a connection without a running request or response traffic is closed, milliseconds. Default 75 s: above
+    /// the 60 s of common load balancers.
+    pub idle_timeout_ms: u64,
     /// The web console. Default `on`: it can do nothing that the API does not allow.
     pub console: ConsoleMode,
 }
@@ -36,6 +41,8 @@ impl Default for ServerSettings {
             request_timeout_ms: 60_000,
             shutdown_grace_ms: 20_000,
             slow_request_ms: 500,
+            max_connections: 10_000,
+            idle_timeout_ms: 75_000,
             console: ConsoleMode::On,
         }
     }
@@ -90,13 +97,6 @@ impl Default for StorageSettings {
     }
 }
 
-/// `[auth]`: authentication.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]
-pub struct AuthSettings {
-    /// SHA-256 of each valid key. Default none, which restricts the node to a loopback address.
-    pub key_digests: Vec<KeyDigest>,
-}
-
 /// `[log]`: logging to standard error.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct LogSettings {
@@ -139,6 +139,8 @@ pub struct ComputeSettings {
     pub background_threads: usize,
     /// Instruction set for distance kernels. Default `auto`: the fastest the CPU supports.
     pub instructions: String,
+    /// Whether a tenant that uses far more CPU than others gets only idle cores. Default yes.
+    pub fairness: bool,
 }
 
 impl Default for ComputeSettings {
@@ -147,6 +149,7 @@ impl Default for ComputeSettings {
             threads: 0,
             background_threads: 0,
             instructions: AUTO.to_owned(),
+            fairness: true,
         }
     }
 }

@@ -19,6 +19,8 @@ pub(super) enum RawValue {
         /// The base of `digits`.
         radix: u32,
     },
+    /// A TOML float, as written.
+    Float(String),
     /// A TOML boolean.
     Boolean(bool),
     /// A TOML array of strings.
@@ -32,7 +34,11 @@ impl RawValue {
     pub(super) fn text(&self) -> Option<&str> {
         match self {
             Self::Untyped(text) | Self::Text(text) => Some(text),
-            Self::Integer { .. } | Self::Boolean(_) | Self::List(_) | Self::Other(_) => None,
+            Self::Integer { .. }
+            | Self::Float(_)
+            | Self::Boolean(_)
+            | Self::List(_)
+            | Self::Other(_) => None,
         }
     }
 
@@ -41,6 +47,7 @@ impl RawValue {
         let (kind, value) = match self {
             Self::Untyped(text) | Self::Text(text) => ("text", text.clone()),
             Self::Integer { digits, .. } => ("number", digits.clone()),
+            Self::Float(_) => return "a number with a fraction".to_owned(),
             Self::Boolean(value) => ("boolean", value.to_string()),
             Self::List(items) => return format!("a list of {}", items.len()),
             Self::Other(kind) => return format!("a {kind}"),
@@ -231,7 +238,7 @@ fn raw_value_of(value: &DeValue<'_>) -> RawValue {
                 RawValue::Other("list with non-string items"),
                 RawValue::List,
             ),
-        DeValue::Float(_) => RawValue::Other("number with a fraction"),
+        DeValue::Float(number) => RawValue::Float(number.as_str().to_owned()),
         DeValue::Datetime(_) => RawValue::Other("date"),
         DeValue::Table(_) => RawValue::Other("table"),
     }

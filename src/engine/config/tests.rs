@@ -69,6 +69,17 @@ fn table_of_keys_holds_every_field() {
     settings.storage.secret_access_key = Some(Secret::new("s"));
     settings.backup.url = Some("u".to_owned());
     settings.backup.prefix = Some("p".to_owned());
+    let (jwt, tls) = (&mut settings.jwt, &mut settings.tls);
+    for text in [
+        &mut jwt.jwks,
+        &mut jwt.issuer,
+        &mut jwt.audience,
+        &mut tls.cert,
+        &mut tls.key,
+        &mut tls.client_ca,
+    ] {
+        *text = Some("t".to_owned());
+    }
     settings.remote.endpoint = Some("e".to_owned());
     settings.remote.region = Some("r".to_owned());
     settings.remote.access_key_id = Some("a".to_owned());
@@ -86,6 +97,43 @@ fn table_of_keys_holds_every_field() {
     fields.sort();
     keys.sort();
     assert_eq!(fields, keys);
+}
+
+#[test]
+fn access_settings_must_be_complete_and_any_kind_of_key_allows_the_network() {
+    let network = "[server]\nlisten = \"0.0.0.0:3000\"\n";
+    for (text, problem) in [
+        (format!("{network}[auth]\nrequired = true"), None),
+        (
+            format!("{network}[jwt]\njwks = \"k\"\nissuer = \"i\"\naudience = \"a\""),
+            None,
+        ),
+        (
+            format!("{network}[tls]\ncert = \"c\"\nkey = \"k\""),
+            Some("open to the network"),
+        ),
+        (
+            "[jwt]\njwks = \"k\"\nissuer = \"i\"".into(),
+            Some("expected all or none"),
+        ),
+        (
+            "[tls]\ncert = \"c\"".into(),
+            Some("expected both or neither"),
+        ),
+        ("[tls]\nclient_ca = \"c\"".into(), Some("needs `tls.cert`")),
+        ("[usage]\nread_price = 0.4\nwrite_price = 5".into(), None),
+        ("[usage]\nread_price = -0.4".into(), Some("a price")),
+        (
+            "[quota]\ndefault_tier = \"gold\"".into(),
+            Some("`enterprise`"),
+        ),
+    ] {
+        match (resolve(Some(("node.toml", &text)), [], &[]), problem) {
+            (Ok(_), None) => {}
+            (Err(error), Some(problem)) if error.message().contains(problem) => {}
+            (found, _) => panic!("{text}: {found:?}"),
+        }
+    }
 }
 
 #[test]

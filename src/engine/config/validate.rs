@@ -13,7 +13,7 @@ const THREADS_MAX: usize = 4_096;
 pub fn violations(settings: &Settings) -> Vec<String> {
     let mut found = Vec::new();
     check_positive(settings, &mut found);
-    check_access(&settings.server, &settings.auth, &mut found);
+    check_access(settings, &mut found);
     check_digests(&settings.auth, &mut found);
     check_bodies(&settings.server, &mut found);
     check_storage(&settings.storage, &mut found);
@@ -57,6 +57,13 @@ fn check_positive(settings: &Settings, found: &mut Vec<String>) {
             "storage.retry_max_tries",
             u64::from(settings.storage.retry_max_tries),
         ),
+        (
+            "server.max_connections",
+            settings.server.max_connections as u64,
+        ),
+        ("server.idle_timeout_ms", settings.server.idle_timeout_ms),
+        ("auth.refresh_ms", settings.auth.refresh_ms),
+        ("jwt.refresh_secs", settings.jwt.refresh_secs),
         ("storage.retry_budget_ms", settings.storage.retry_budget_ms),
         ("tail.slow_bytes", settings.tail.slow_bytes),
         ("flush.bytes", settings.flush.bytes),
@@ -102,8 +109,21 @@ fn check_remote(remote: &RemoteSettings, found: &mut Vec<String>) {
     }
 }
 
-fn check_access(server: &ServerSettings, auth: &AuthSettings, found: &mut Vec<String>) {
-    if auth.key_digests.is_empty() && !server.listen.ip().is_loopback() {
+fn check_access(settings: &Settings, found: &mut Vec<String>) {
+    let Settings {
+        server, jwt, tls, ..
+    } = settings;
+    let given = [&jwt.jwks, &jwt.issuer, &jwt.audience].map(Option::is_some);
+    if given.contains(&true) && given.contains(&false) {
+        found.push("`jwt.jwks`, `jwt.issuer` and `jwt.audience`: expected all or none".to_owned());
+    }
+    if tls.cert.is_some() != tls.key.is_some() {
+        found.push("`tls.cert` and `tls.key`: expected both or neither".to_owned());
+    }
+    if tls.client_ca.is_some() && tls.cert.is_none() {
+        found.push("`tls.client_ca` needs `tls.cert` and `tls.key`".to_owned());
+    }
+    if settings.is_open() && !server.listen.ip().is_loopback() {
         found.push(format!(
             "`server.listen` is `{}`, open to the network, but `auth.key_digests` is empty: listen on \
              127.0.0.1, or make a digest with `printf %s KEY | sha256sum` and add its 64 hex digits",

@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use serde::{Serialize, Serializer};
 
 use super::source::RawValue;
+use crate::types::quota::Tier;
 
 /// The availability of the web console.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -39,6 +40,20 @@ pub enum Freshness {
     Auto,
     /// Never skipped.
     AlwaysCheck,
+}
+
+/// An amount of money: finite, and not negative.
+#[derive(Debug, Clone, Copy, PartialEq, Default, Serialize)]
+#[serde(transparent)]
+pub struct Price(f64);
+
+impl Eq for Price {}
+
+impl Price {
+    /// The amount.
+    pub fn get(self) -> f64 {
+        self.0
+    }
 }
 
 /// Text that is never printed: `Debug` and serialisation show a placeholder.
@@ -159,6 +174,7 @@ impl Value for bool {
             RawValue::Text(_)
             | RawValue::Integer { .. }
             | RawValue::List(_)
+            | RawValue::Float(_)
             | RawValue::Other(_) => None,
         }
     }
@@ -172,7 +188,7 @@ macro_rules! whole_number {
                 match given {
                     RawValue::Integer { digits, radix } => <$number>::from_str_radix(digits, *radix).ok(),
                     RawValue::Untyped(word) => word.parse().ok(),
-                    RawValue::Text(_) | RawValue::Boolean(_) | RawValue::List(_) | RawValue::Other(_) => None,
+                    RawValue::Text(_) | RawValue::Boolean(_) | RawValue::List(_) | RawValue::Float(_) | RawValue::Other(_) => None,
                 }
             }
         }
@@ -196,6 +212,26 @@ impl Value for ConsoleMode {
             "off" => Some(Self::Off),
             _ => None,
         }
+    }
+}
+
+impl Value for Price {
+    const EXPECTED: &'static str = "a price such as 0.4";
+    fn read(given: &RawValue) -> Option<Self> {
+        let amount: f64 = match given {
+            RawValue::Float(digits) | RawValue::Integer { digits, radix: 10 } => {
+                digits.parse().ok()?
+            }
+            other => other.text()?.parse().ok()?,
+        };
+        (amount.is_finite() && amount >= 0.0).then_some(Self(amount))
+    }
+}
+
+impl Value for Tier {
+    const EXPECTED: &'static str = "`free`, `pro` or `enterprise`";
+    fn read(given: &RawValue) -> Option<Self> {
+        Self::parse(given.text()?)
     }
 }
 
@@ -254,6 +290,7 @@ impl Value for Vec<String> {
             RawValue::Text(_)
             | RawValue::Integer { .. }
             | RawValue::Boolean(_)
+            | RawValue::Float(_)
             | RawValue::Other(_) => None,
         }
     }
@@ -272,6 +309,7 @@ impl Value for Vec<KeyDigest> {
             RawValue::Text(_)
             | RawValue::Integer { .. }
             | RawValue::Boolean(_)
+            | RawValue::Float(_)
             | RawValue::Other(_) => None,
         }
     }

@@ -46,6 +46,10 @@ impl Node {
     fn new(settings: &Settings, parts: &Parts, disk: Option<Arc<dyn Disk>>) -> Result<Self> {
         let compute = ComputePool::new(settings.compute.threads)?;
         let compute = compute.with_background(settings.compute.background_threads)?;
+        let compute = match settings.compute.fairness {
+            true => compute.with_fairness()?,
+            false => compute,
+        };
         let world = World {
             bucket: Arc::clone(&parts.bucket),
             disk,

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use tokio::sync::oneshot;
 
 use super::Engine;
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Code, Error, ErrorKind, Result};
 use crate::format::segment::SegmentDraft;
 use crate::maintain::{self, MergePause};
 use crate::namespace::IdempotencyKey;
@@ -150,6 +150,11 @@ impl BulkLoad {
         key: Option<IdempotencyKey>,
     ) -> Result<bool> {
         let (shared, run_bytes) = (Arc::clone(&self.engine.shared), self.run_bytes());
+        // Only commits to the log count rows against a quota.
+        let quotas = shared.quotas.of(&self.name);
+        if quotas.limits_size() || quotas.max_dimension.is_some() {
+            return Ok(false);
+        }
         // A small load does not justify its own segment.
         if self.logged_bytes + self.submitted_bytes <= run_bytes / 4
             || self.fallbacks >= FALLBACKS_MAX
@@ -280,8 +285,11 @@ async fn write_run(
     run: Arc<Run>,
     draft: Result<SegmentDraft>,
 ) -> RunOutcome {
-    let as_segment =
-        async { write::commit_run(&engine.catalog.require(name).await?, &run, draft?).await };
+    let as_segment = async {
+        let namespace = engine.catalog.require(name).await?;
+        let commit = write::commit_run(&namespace, &run, draft?).await;
+        commit.inspect(|commit| namespace.account.add_write(commit))
+    };
     let error = match as_segment.await {
         Ok(commit) => {
             return RunOutcome {
@@ -338,7 +346,7 @@ async fn log(
         let is_transient = matches!(
             error.kind(),
             ErrorKind::QuotaExceeded | ErrorKind::Unavailable | ErrorKind::OutcomeUnknown
-        );
+        ) && error.code() != Code::QuotaExceeded;
         if !is_transient || clock.monotonic_ms() >= until_ms || !engine.ready() {
             return Err(error);
         }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::namespace::Compaction;
+use crate::types::quota::Footprint;
 use crate::types::settings::Settings;
 use crate::types::{DistanceMetric, NamespaceName, NamespaceSchema, Timestamp, WalSeq};
 
@@ -49,6 +50,8 @@ pub struct Stats {
     pub expired_rows: u64,
     /// Documents that can be restored.
     pub soft_deleted_rows: u64,
+    /// Logical bytes of all these documents.
+    pub live_bytes: u64,
     /// Whether maintenance purges soft-deleted documents.
     pub purges_soft_deleted: bool,
     /// Segment totals.
@@ -133,6 +136,14 @@ pub struct Health {
 }
 
 impl Stats {
+    /// The size that quotas count.
+    pub fn footprint(&self) -> Footprint {
+        Footprint {
+            rows: self.rows + self.soft_deleted_rows + self.expired_rows,
+            bytes: self.live_bytes,
+        }
+    }
+
     /// The size of the segments' files and of the unflushed rows, bytes.
     pub fn stored_bytes(&self) -> u64 {
         self.segments.document_bytes + self.segments.index_bytes + self.tail_bytes

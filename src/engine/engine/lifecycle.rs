@@ -1,4 +1,4 @@
-//! Calls that delete, restore and reap namespaces.
+//! Calls that create, delete, restore and reap namespaces.
 
 use std::sync::Arc;
 
@@ -11,6 +11,18 @@ use crate::repair;
 use crate::types::NamespaceName;
 
 impl Engine {
+    /// Creates an empty namespace unless it exists. Its first write decides the kind of its ids.
+    ///
+    /// Errors: `Unavailable`, `OutcomeUnknown`. Cancel safe: it may still be created.
+    pub async fn create(&self, name: &NamespaceName) -> Result<()> {
+        let attempt = || async {
+            let namespace = self.catalog.find_or_create(name).await?;
+            let is_live = namespace.live_view().await.map(drop);
+            Attempt::of(namespace, is_live)
+        };
+        self.catalog.retry(name, attempt).await
+    }
+
     /// Drops a namespace, hiding it on every node immediately. It can be undeleted within the grace period.
     ///
     /// Errors: `NotFound`, `Unavailable`, `OutcomeUnknown`. Cancel safe: it may still be dropped.

@@ -15,6 +15,7 @@ mod lifecycle;
 mod operations;
 mod requests;
 mod stats;
+mod tenancy;
 #[cfg(test)]
 mod tests;
 
@@ -46,7 +47,7 @@ pub use crate::lsm::Snapshot;
 pub use crate::maintain::{CompactionReport, FlushOutcome, GcReport};
 pub use crate::namespace::{
     BackupOptions, Compaction, DirtyNote, EngineOptions, GarbageCollection, IdempotencyKey,
-    RecentMerges, RemoteOptions, WarmProgress, World, WriteLimits,
+    QuotaSource, RecentMerges, RemoteOptions, WarmProgress, World, WriteLimits,
 };
 pub use crate::read::{Estimate, StoreCost};
 pub use crate::rows::Fields;

@@ -7,14 +7,16 @@ use crate::catalog::Attempt;
 use crate::error::Result;
 use crate::maintain;
 use crate::namespace::{IdempotencyKey, WriteRequest, not_found};
-use crate::query::reply::{Coverage, QueryResponse, Reply};
+use crate::query::reply::{Coverage, QueryResponse, Reply, SubqueryResult};
 use crate::query::request::{Query, QueryRequest};
 use crate::read::{self, Estimate, QueryRunner};
+use crate::rows;
 use crate::store::count::RequestCounter;
 use crate::telemetry::Span;
 use crate::telemetry::metrics::usage::{Requests, Tally};
 use crate::types::document::{WriteBatch, WriteOutcome};
 use crate::types::operation::OperationKind;
+use crate::types::quota::Footprint;
 use crate::types::{NamespaceName, NamespaceSchema};
 use crate::write::{self, bind};
 
@@ -76,15 +78,31 @@ impl Engine {
             return Err(not_found(name));
         }
         let (empty, now) = (NamespaceSchema::default(), self.shared.clock.now());
-        let check = |schema: &NamespaceSchema| {
+        let check = |schema: &NamespaceSchema, after: Footprint| {
+            let quotas = self.shared.quotas.of(name);
+            quotas.check_dimensions(schema)?;
+            quotas.check_growth(Footprint::default(), after)?;
             write::check_level(schema, self.shared.options.format_level).map(|()| None)
         };
         if batch.operations.is_none() {
-            return check(&bind::bind(&empty, batch, now)?.schema);
+            let bound = bind::bind(&empty, batch, now)?;
+            return check(
+                &bound.schema,
+                Footprint {
+                    rows: bound.ids.len() as u64,
+                    bytes: rows::logical_bytes(&bound.rows),
+                },
+            );
         }
         let net = write::fold(&empty, batch, now, |_| Ok(None))?;
         match net.schema() {
-            Some(schema) => check(schema),
+            Some(schema) => check(
+                schema,
+                Footprint {
+                    rows: net.batch.upserts.len() as u64,
+                    bytes: 0,
+                },
+            ),
             None => Ok(Some(net.outcome)),
         }
     }
@@ -116,8 +134,14 @@ impl Engine {
                 .scope(self.shared.admission.acquire(name))
                 .await?;
             // Include the cost of opening the namespace.
-            let counter = RequestCounter::default();
-            let mut response = counter.scope(self.catalog.retry(name, attempt)).await?;
+            let counter = RequestCounter::billed();
+            let response = counter.scope(self.catalog.retry(name, attempt)).await;
+            if let Some(namespace) = self.catalog.get(name) {
+                namespace
+                    .account
+                    .add_query(response.as_ref().ok().map(rows_of), counter.snapshot());
+            }
+            let mut response = response?;
             record_costs(&mut response.coverage, &counter);
             Ok(response)
         }
@@ -166,6 +190,16 @@ impl Engine {
             namespace.tally(kind, seconds, is_error);
         }
     }
+}
+
+/// The rows and groups of a response.
+fn rows_of(response: &QueryResponse) -> u64 {
+    let rows = response.found.iter().map(|found| match found {
+        SubqueryResult::Rows(rows) => rows.len(),
+        SubqueryResult::Groups { groups, .. } => groups.len(),
+        SubqueryResult::Totals(_) | SubqueryResult::Recall(_) | SubqueryResult::Plan(_) => 0,
+    });
+    rows.sum::<usize>() as u64
 }
 
 fn record_costs(coverage: &mut Coverage, counter: &RequestCounter) {

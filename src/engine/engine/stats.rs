@@ -61,6 +61,7 @@ fn of(counts: &RowCounts, compaction: Compaction) -> Stats {
         rows: counts.visible(),
         expired_rows: counts.expired,
         soft_deleted_rows: counts.soft_deleted,
+        live_bytes: view.tail.live_bytes + counts.segment_bytes,
         purges_soft_deleted: state.settings().merging.purge_soft_deleted == Some(true),
         segments: of_segments(state, counts.segment_rows, &compaction.policy),
         tail_rows: view.tail.live_rows,

@@ -51,7 +51,7 @@ pub(crate) async fn copy_to_new(
     let fork = catalog.begin_fork(vacancy, None).await?;
     let prepared = async {
         let (checkpoint, copied_bytes) =
-            copy_files(shared, source, first, fork.id, BEFORE_THE_LOG).await?;
+            copy_files(shared, source, first, (target, fork.id), BEFORE_THE_LOG).await?;
         Ok((fork.begin_log(&checkpoint, None).await?, copied_bytes))
     };
     match prepared.await {
@@ -77,8 +77,14 @@ pub(crate) async fn copy_over(namespace: &Arc<Namespace>, source: &Source) -> Re
         .await?
         .ok_or_else(|| maintain::unsettled(namespace))?;
     let restored = async {
-        let (checkpoint, copied_bytes) =
-            copy_files(shared, source, first, namespace.id(), claim).await?;
+        let (checkpoint, copied_bytes) = copy_files(
+            shared,
+            source,
+            first,
+            (&namespace.name, namespace.id()),
+            claim,
+        )
+        .await?;
         let seq = maintain::restore(namespace, RestoreSource::Claim(claim), &checkpoint).await?;
         Ok(CopyReport {
             seq,
@@ -99,6 +105,10 @@ pub(crate) async fn restore_snapshot(namespace: &Arc<Namespace>, name: &str) -> 
     namespace.shared.options.check_checkpoints()?;
     let snapshot = snapshot_in(&namespace.live_view().await?.state, &namespace.name, name)?;
     let checkpoint = Checkpoint::of(&namespace.snapshot_state(snapshot).await?, snapshot.seq);
+    namespace
+        .shared
+        .quotas
+        .check(&namespace.name, &checkpoint)?;
     let seq = maintain::restore(
         namespace,
         RestoreSource::Snapshot(snapshot.manifest),
@@ -117,11 +127,12 @@ async fn copy_files(
     shared: &NodeState,
     source: &Source,
     mut capture: Capture,
-    id: NamespaceId,
+    (name, id): (&NamespaceName, NamespaceId),
     claim: WalSeq,
 ) -> Result<(Checkpoint, u64)> {
     let (mut transfer, mut restarts, mut numbers) = (Transfer::default(), Restarts::default(), 0..);
     loop {
+        shared.quotas.check(name, &capture.checkpoint)?;
         let checkpoint = transfer.plan(&capture.checkpoint, |file| {
             path::copied_file(id, claim, numbers.next().unwrap_or_default(), &file.path)
         });

@@ -12,6 +12,7 @@ use super::dirty::DirtyTracker;
 use super::freshness::ProbeRounds;
 use super::jobs::{Builder, Collector, Compactor, Flusher};
 use super::log::Log;
+use super::node::Account;
 use super::node::NodeState;
 use super::queue::CommitQueue;
 use super::usage::Activity;
@@ -27,6 +28,7 @@ use crate::wal::Wal;
 pub(crate) struct Namespace {
     pub(crate) shared: Arc<NodeState>,
     pub(crate) name: NamespaceName,
+    pub(crate) account: Arc<Account>,
     /// The name record that led to this log. A later undelete record takes precedence.
     record: u64,
     pub(crate) wal: Wal,
@@ -80,6 +82,7 @@ impl Namespace {
             stopped: Mutex::default(),
             proven_at_ms: AtomicU64::new(began_ms),
             used_at_ms: AtomicU64::new(now),
+            account: shared.ledger.open(wal.id(), &name),
             shared,
             name,
             record,

@@ -11,6 +11,7 @@ use futures::FutureExt;
 use super::QueryRunner;
 use super::diff::Diff;
 use super::documents::{Documents, ids_at_once};
+use super::policy;
 use crate::error::{Error, ErrorKind, Result};
 use crate::namespace::{Namespace, View};
 use crate::query::cursor::{Cursor, id_of_place, place_of_id};
@@ -41,11 +42,16 @@ pub(super) async fn run(
         &old.schema,
         old.state.written_at.min(namespace.shared.clock.now()),
     );
+    // A change to hidden attributes alone is no change.
+    let side = async |view: &Arc<View>, cutoffs| {
+        let documents = Documents::visible(namespace, Arc::clone(view), cutoffs).await?;
+        Ok::<_, Error>(documents.with_schema(&policy::schema_of(runner.request, &view.schema)))
+    };
     let comparison = Comparison {
         runner,
         namespace,
-        old: Documents::visible(namespace, Arc::clone(old), then).await?,
-        new: Documents::visible(namespace, Arc::clone(new), namespace.cutoffs(new)).await?,
+        old: side(old, then).await?,
+        new: side(new, namespace.cutoffs(new)).await?,
     };
     let mut response = match runner.request.feed() {
         Some(query) => comparison.feed(query).await?,
@@ -168,7 +174,7 @@ impl Comparison<'_> {
             Paging::Off | Paging::First => None,
         };
         // Validates the query even if nothing has changed.
-        let mut response = self.run_on(&self.new, &among(query, &[])).await?;
+        let mut response = self.run_on(&self.new, &self.among(query, &[])).await?;
         let mut diff = Diff::new(self.old.clone(), self.new.clone(), after).await?;
         let mut rows = Vec::new();
         // One row more than the limit tells whether another page follows.
@@ -180,13 +186,13 @@ impl Comparison<'_> {
                 was.extend(difference.old.map(|_| difference.id.clone()));
                 is.extend(difference.new.map(|_| difference.id));
             }
-            if query.filter.is_some() && !was.is_empty() {
-                was = self.old_ids(among(query, &was)).await?.concat();
+            if (query.filter.is_some() || self.runner.request.policy.is_some()) && !was.is_empty() {
+                was = self.old_ids(self.among(query, &was)).await?.concat();
             }
             let mut was: BTreeSet<DocId> = was.into_iter().collect();
             let first = rows.len();
             if !is.is_empty() {
-                let found = self.run_on(&self.new, &among(query, &is)).await?.found;
+                let found = self.run_on(&self.new, &self.among(query, &is)).await?.found;
                 rows.extend(found.into_iter().flat_map(SubqueryResult::into_rows));
             }
             rows[first..]
@@ -212,23 +218,27 @@ impl Comparison<'_> {
         response.found = vec![SubqueryResult::Rows(rows)];
         Ok(response)
     }
-}
 
-/// Restricts the query of a feed to some ids.
-fn among(query: &Query, ids: &[DocId]) -> QueryRequest {
-    let of_ids = Filter::In {
-        attribute: "id".to_owned(),
-        values: ids.iter().map(raw::of_id).collect(),
-        negated: false,
-    };
-    QueryRequest::from(Query {
-        filter: Some(Filter::And(
-            [of_ids].into_iter().chain(query.filter.clone()).collect(),
-        )),
-        include: query.include.clone(),
-        compute: query.compute.clone(),
-        ..Query::new(RankBy::Id, ids.len().max(1))
-    })
+    /// Restricts the query of a feed to some ids.
+    fn among(&self, query: &Query, ids: &[DocId]) -> QueryRequest {
+        let of_ids = Filter::In {
+            attribute: "id".to_owned(),
+            values: ids.iter().map(raw::of_id).collect(),
+            negated: false,
+        };
+        let query = Query {
+            filter: Some(Filter::And(
+                [of_ids].into_iter().chain(query.filter.clone()).collect(),
+            )),
+            include: query.include.clone(),
+            compute: query.compute.clone(),
+            ..Query::new(RankBy::Id, ids.len().max(1))
+        };
+        QueryRequest {
+            policy: self.runner.request.policy.clone(),
+            ..query.into()
+        }
+    }
 }
 
 fn only_ids(ask: &mut Subquery) {

@@ -28,15 +28,18 @@ pub(super) async fn of(
 ) -> Result<SubqueryResult> {
     let mut text = String::new();
     let tail: usize = source.tail.chunks.iter().map(|chunk| chunk.len()).sum();
+    let (rows, n_segments) = (source.live_rows(), source.segments.len());
+    let layout = match source.is_restricted {
+        true => String::new(),
+        false => format!(
+            ", {n_segments} segments, {tail} rows in the tail of which {} are live",
+            source.tail.live_rows
+        ),
+    };
     line(
         &mut text,
         0,
-        format_args!(
-            "state: log position {seq}, {} rows live, {} segments, {tail} rows in the tail of which {} are live",
-            source.live_rows(),
-            source.segments.len(),
-            source.tail.live_rows
-        ),
+        format_args!("state: log position {seq}, {rows} rows live{layout}"),
     );
     for (
         number,
@@ -59,6 +62,9 @@ pub(super) async fn of(
                 1,
                 format_args!("filter: {} patterns", ask.patterns()),
             ),
+        }
+        if source.is_restricted {
+            continue;
         }
         line(
             &mut text,

@@ -30,6 +30,8 @@ pub(super) async fn complete(
     let work = source
         .work
         .as_ref()
+        // The codes and clusters that a search passes include those of hidden rows.
+        .filter(|_| !source.is_restricted)
         .map(|work| *work.lock())
         .unwrap_or_default();
     let matching = match &query.filter {
@@ -63,7 +65,7 @@ pub(super) async fn complete(
             .map(|(condition, _)| describe(condition))
             .collect(),
         filtered_out: source.live_rows().saturating_sub(matching),
-        candidates: if is_vector {
+        candidates: if is_vector && !source.is_restricted {
             work.distances().min(matching)
         } else {
             matching

@@ -3,7 +3,7 @@
 //! Owns: searching the tail and segments together, and the coverage a response reports. Must not know: HTTP, how commits work.
 //! Read `QueryRunner` first, then `execute.rs`, `scan.rs`, `tail.rs`, `segment.rs`, `merge.rs`, `fetch.rs`. `text.rs` and `by_text.rs` handle
 //! text scores, `totals.rs` aggregates, `matching.rs` writes by filter, `explain_plan.rs` plan descriptions, `recall.rs` recall
-//! measurement, `typos.rs` spelling, `estimate/` predicted costs, `changes.rs` and `diff.rs` differences between states.
+//! measurement, `policy.rs` row-level security, `typos.rs` spelling, `estimate/` predicted costs, `changes.rs` and `diff.rs` differences between states.
 //!
 //! Rare branches are boxed: a future is as large as its largest branch, and every query moves it several times.
 
@@ -27,6 +27,7 @@ mod merge;
 mod near;
 mod near_inputs;
 mod partial;
+mod policy;
 mod recall;
 mod sample;
 mod scan;
@@ -218,7 +219,8 @@ impl QueryRunner<'_> {
         }
         let began_ms = shared.clock.monotonic_ms();
         let planning = Span::child("plan");
-        let bound = subquery::bind_all(self.request, &view.schema)?;
+        let schema = policy::schema_of(self.request, &view.schema);
+        let bound = subquery::bind_all(self.request, &schema)?;
         if !self.request.explain {
             subquery::permit(&bound, view)?;
         }
@@ -235,10 +237,13 @@ impl QueryRunner<'_> {
             .as_ref()
             .map_or(0, |lost| lost.segments.len() as u64);
         let period = visibility.period;
-        let source = Source::new(view, visibility, shared)
+        let mut source = Source::new(view, visibility, shared)
             .with_plan(self.request.plan)
             .with_target_recall(self.request.target_recall)
             .with_explanations(self.request.explain_rows);
+        if let Some(row_policy) = &self.request.policy {
+            source = Box::pin(policy::restrict(source, row_policy, schema)).await?;
+        }
         let SubqueryOutput {
             found: (found, reports),
             next,
@@ -290,7 +295,7 @@ impl QueryRunner<'_> {
             coverage,
             degraded,
             next,
-            nesting: view.schema.nesting.clone(),
+            nesting: source.schema.nesting.clone(),
             metric: view.schema.metric,
             next_since: None,
         };

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use futures::future;
 use parking_lot::Mutex;
 
+use super::policy::TailRows;
 use super::text::Texts;
 use super::unread::UnreadableIndexes;
 use super::warmup::WarmupQueue;
@@ -30,6 +31,10 @@ pub(crate) struct Source {
     pub(crate) tail: TailView,
     /// The predicates that hide rows of the tail.
     pub(crate) cutoffs: Cutoffs,
+    /// The visible rows of the tail, if a row security policy has a filter.
+    pub(super) tail_rows: Option<Arc<TailRows>>,
+    /// Whether a row security policy applies, so that the response must not describe segments.
+    pub(super) is_restricted: bool,
     pub(crate) segments: Arc<[SegmentReader]>,
     /// The visible rows of each segment.
     pub(crate) live: Arc<[Arc<RowMask>]>,
@@ -99,6 +104,8 @@ impl Source {
                 ..view.tail.clone()
             },
             cutoffs: visibility.period.cutoffs,
+            tail_rows: None,
+            is_restricted: false,
             segments: Arc::clone(&view.segments),
             live: visibility.segments,
             compute: Arc::clone(&shared.compute),

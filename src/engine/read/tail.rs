@@ -167,6 +167,9 @@ pub(super) fn visible(
 
 /// The visible rows of a chunk.
 pub(super) fn live(chunk: &Chunk, source: &Source) -> RowMask {
+    if let Some(rows) = &source.tail_rows {
+        return rows.of(chunk);
+    }
     let seq = source.tail.seq;
     let mut mask = match chunk.is_all_visible(seq) {
         true => RowMask::all(chunk.len()),

@@ -233,6 +233,8 @@ impl World {
             scan_bytes: u64::MAX,
             work: None,
             cutoffs: Cutoffs::default(),
+            tail_rows: None,
+            is_restricted: false,
         };
         Self {
             bucket,
@@ -275,6 +277,8 @@ impl World {
             scan_bytes: u64::MAX,
             work: None,
             cutoffs: Cutoffs::default(),
+            tail_rows: None,
+            is_restricted: false,
         }
     }
 

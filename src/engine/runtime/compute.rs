@@ -11,6 +11,8 @@ use futures::future::try_join_all;
 use parking_lot::{Condvar, Mutex};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
+use super::fairness::CpuShare;
+use super::scheduler;
 use crate::error::{Error, Result};
 
 /// Queue capacity per thread: keeps threads busy while bounding memory. Further callers wait asynchronously.
@@ -35,6 +37,8 @@ pub struct ComputePool {
     inline: bool,
     /// A separate pool for background work.
     background: Option<Box<ComputePool>>,
+    /// A separate pool for demoted tenants.
+    demoted: Option<Box<ComputePool>>,
 }
 
 struct PoolState {
@@ -73,6 +77,16 @@ impl ComputePool {
         Ok(self)
     }
 
+    /// Adds as many threads again for demoted tenants, which run only on idle cores. Errors: `Internal` if a thread cannot start.
+    pub fn with_fairness(mut self) -> Result<Self> {
+        self.demoted = Some(Box::new(Self::start(
+            self.n_threads(),
+            "demoted",
+            scheduler::run_when_idle,
+        )?));
+        Ok(self)
+    }
+
     /// Starts threads, each of which runs `begin` first.
     fn start(n_threads: usize, name: &str, begin: fn()) -> Result<Self> {
         let shared = Arc::new(PoolState {
@@ -88,6 +102,7 @@ impl ComputePool {
             threads: Vec::new(),
             inline: false,
             background: None,
+            demoted: None,
         };
         for idx in 0..n_threads {
             let shared = Arc::clone(&pool.shared);
@@ -117,6 +132,7 @@ impl ComputePool {
             threads: Vec::new(),
             inline: true,
             background: None,
+            demoted: None,
         }
     }
 
@@ -139,16 +155,22 @@ impl ComputePool {
             tokio::task::yield_now().await;
             return catch_unwind(AssertUnwindSafe(work)).map_err(|panic| panicked(&*panic));
         }
-        let places = Arc::clone(&self.shared.places);
+        let share = CpuShare::current();
+        let pool = self.pool_of(share.as_ref()).unwrap_or(self);
+        let places = Arc::clone(&pool.shared.places);
         let place = places
             .acquire_owned()
             .await
             .map_err(|_| Error::internal("the compute pool is closed"))?;
         let (sender, receiver) = oneshot::channel();
-        self.shared.push(place, move || {
+        pool.shared.push(place, move || {
             if !sender.is_closed() {
+                let began = share.map(|share| (share, scheduler::thread_cpu_us()));
                 let outcome =
                     catch_unwind(AssertUnwindSafe(work)).map_err(|panic| panicked(&*panic));
+                if let Some((share, began_us)) = began {
+                    share.charge(scheduler::thread_cpu_us().saturating_sub(began_us));
+                }
                 // The caller may have been cancelled.
                 let _ = sender.send(outcome);
             }
@@ -156,6 +178,13 @@ impl ComputePool {
         receiver
             .await
             .unwrap_or_else(|_| Err(Error::internal("the compute pool dropped a job")))
+    }
+
+    /// The pool for demoted tenants, if the share is of one.
+    fn pool_of(&self, share: Option<&CpuShare>) -> Option<&Self> {
+        self.demoted
+            .as_deref()
+            .filter(|_| share.is_some_and(CpuShare::is_demoted))
     }
 
     /// Runs `work`, such as a flush, on the background threads if there are any, keeping the others free for queries.
@@ -169,7 +198,7 @@ impl ComputePool {
         self.background.as_deref().unwrap_or(self).run(work).await
     }
 
-    /// Runs `work` over about `bytes` bytes: inline if the input is small, otherwise as `run`.
+    /// Runs `work` over about `bytes` bytes: inline if the input is small and the tenant is not demoted, otherwise as `run`.
     ///
     /// Errors and cancel safety: as `run`.
     pub async fn run_sized<T, F>(&self, bytes: u64, work: F) -> Result<T>
@@ -177,7 +206,7 @@ impl ComputePool {
         T: Send + 'static,
         F: FnOnce() -> T + Send + 'static,
     {
-        if bytes > SMALL_BYTES {
+        if bytes > SMALL_BYTES || self.pool_of(CpuShare::current().as_ref()).is_some() {
             // Boxed to keep the future small on the inline path.
             return Box::pin(self.run(work)).await;
         }

@@ -13,7 +13,7 @@ use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::format::segment::{Footer, IdBlock, IdRead};
 use crate::lsm::Segment;
 use crate::runtime::ComputePool;
-use crate::store::cache::{Admission, BlockCache, CachedFile, Purpose, Shortcuts};
+use crate::store::cache::{Admission, Assembly, BlockCache, CachedFile, Purpose, Shortcuts};
 use crate::store::{Bucket, StoreKind};
 use crate::types::DocId;
 
@@ -285,9 +285,29 @@ impl SegmentReader {
         ranges: &[Range<u64>],
         purpose: &Purpose,
     ) -> Result<Vec<Bytes>> {
+        let assembly = self
+            .parquet_deferred(opened, ranges.to_vec(), purpose)
+            .await?;
+        // Inline, unless the tenant is demoted.
+        self.0
+            .compute
+            .run_sized(0, move || assembly.finish())
+            .await?
+    }
+
+    /// Like `parquet`, for a caller that copies the ranges on the compute pool.
+    pub(super) async fn parquet_deferred(
+        &self,
+        opened: &OpenSegment,
+        ranges: Vec<Range<u64>>,
+        purpose: &Purpose,
+    ) -> Result<Assembly> {
         let n_bytes = ranges.iter().map(|range| range.end - range.start).sum();
         let admission = purpose.admission(n_bytes);
-        self.0.cache.read(&opened.parquet, ranges, admission).await
+        self.0
+            .cache
+            .read_deferred(&opened.parquet, ranges, admission)
+            .await
     }
 
     /// Fetches the blocks of the index file that ranges touch.

@@ -220,12 +220,12 @@ impl SegmentReader {
         F: Fn(&[VectorPiece]) -> Result<T> + Send + Sync + 'static,
     {
         let ranges: Vec<Range<u64>> = pages.iter().map(|page| page.bytes.clone()).collect();
-        let bytes = self.parquet(opened, &ranges, purpose).await?;
+        let assembly = self.parquet_deferred(opened, ranges, purpose).await?;
         let footer = Arc::clone(&opened.footer);
         let scan = move || {
             let pieces: Vec<VectorPiece> = pages
                 .into_iter()
-                .zip(bytes)
+                .zip(assembly.finish()?)
                 .map(|(page, bytes)| VectorPiece {
                     footer: Arc::clone(&footer),
                     attr,
@@ -244,14 +244,9 @@ impl SegmentReader {
 fn windows(pages: &VectorPages, wanted: &RowMask) -> Vec<Vec<VectorPage>> {
     let mut windows: Vec<Vec<VectorPage>> = Vec::new();
     let mut n_bytes = VECTOR_WINDOW_BYTES;
-    let mut rows = wanted.iter().peekable();
     for page in pages.pages() {
-        let end = page.rows.end as usize;
-        let mut hit = false;
-        while rows.next_if(|row| *row < end).is_some() {
-            hit = true;
-        }
-        if !hit || page.values.is_empty() {
+        let is_wanted = page.rows.clone().any(|row| wanted.contains(row as usize));
+        if !is_wanted || page.values.is_empty() {
             continue;
         }
         if n_bytes >= VECTOR_WINDOW_BYTES {

@@ -71,6 +71,8 @@ impl Sub for StoreCounts {
 
 #[derive(Debug, Default)]
 struct Cells {
+    /// Whether the counter's owner adds it to a namespace's usage.
+    is_billed: bool,
     create: AtomicU64,
     put: AtomicU64,
     get: AtomicU64,
@@ -94,6 +96,21 @@ tokio::task_local! {
 }
 
 impl RequestCounter {
+    /// Creates a counter whose owner adds it to a namespace's usage.
+    pub(crate) fn billed() -> Self {
+        Self(Arc::new(Cells {
+            is_billed: true,
+            ..Cells::default()
+        }))
+    }
+
+    /// Whether the current counter is such a one.
+    pub(crate) fn is_billed() -> bool {
+        CURRENT
+            .try_with(|current| current.0.is_billed)
+            .unwrap_or(false)
+    }
+
     /// Runs a future so that the store requests it makes are counted here.
     pub fn scope<F: Future>(&self, future: F) -> impl Future<Output = F::Output> + use<F> {
         CURRENT.scope(self.clone(), future)

@@ -83,6 +83,11 @@ pub(super) async fn commit_group(
             namespace
                 .commit_spans
                 .push(seq.0, Span::current().number("elacsym.seq", seq.0));
+            for disposition in &dispositions {
+                if let Disposition::Applies(outcome) = disposition {
+                    namespace.account.add_write(outcome);
+                }
+            }
             return Ok(group::outcomes(dispositions, seq));
         }
     }

@@ -7,6 +7,7 @@ use arrow_array::RecordBatch;
 
 use super::bind::{self, BoundWrite};
 use super::purge;
+use super::quota::Allowance;
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::filter::Columns;
 use crate::lsm::{TailLookup, indexing};
@@ -41,6 +42,7 @@ pub(super) struct GroupInputs {
     pub(super) now: Timestamp,
     /// The newest format level that this node may write.
     pub(super) format_level: u16,
+    pub(super) allowance: Allowance,
 }
 
 /// The ids that a request's filters match, ascending.
@@ -98,6 +100,18 @@ pub(super) async fn gather(
     // Only the first request of a group has filters.
     if let Some(first) = requests.first().filter(|first| first.batch.is_by_filter()) {
         add_matched(namespace, &mut gathered, log, &view, &first.batch).await?;
+    }
+    let named = || Ok(Vec::from_iter(wanted(log, requests, named_ids)?));
+    gathered.allowance = Allowance::read(namespace, log, named).await?;
+    if let Some(matched) = gathered
+        .matched
+        .as_ref()
+        .filter(|_| gathered.allowance.quotas.limits_size())
+    {
+        gathered
+            .allowance
+            .stored
+            .extend(matched.deletes.iter().chain(&matched.patches).cloned());
     }
     if log.state.segments.is_empty() {
         return Ok(gathered);
@@ -307,6 +321,20 @@ fn wanted<'a>(
         }
     }
     Ok(wanted)
+}
+
+/// All ids that a request names.
+fn named_ids(batch: &WriteBatch) -> Vec<&RawValue> {
+    let operations = batch
+        .operations
+        .iter()
+        .flatten()
+        .map(|operation| &operation.document);
+    let documents = batch.upserts.iter().chain(&batch.patches).chain(operations);
+    documents
+        .map(|document| &document.id)
+        .chain(&batch.deletes)
+        .collect()
 }
 
 /// Subtracts `bytes` from `room`; `false` if they do not fit.

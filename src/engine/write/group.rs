@@ -8,6 +8,7 @@ use super::authors::Authors;
 use super::bind::{self, BoundWrite};
 use super::gather::{DocumentLookup, GroupInputs};
 use super::operations;
+use super::quota::Growth;
 use super::stage::{Changes, NewestVersion, Stage};
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::format::Effects;
@@ -17,6 +18,7 @@ use crate::lsm::{Entry, State, Tail, TailLookup};
 use crate::namespace::{WriteRequest, read_only};
 use crate::rows;
 use crate::types::document::{WriteBatch, WriteOutcome};
+use crate::types::quota::Footprint;
 use crate::types::system::Cutoffs;
 use crate::types::{DocId, NamespaceSchema, RowMap, WalSeq, limits};
 
@@ -91,6 +93,8 @@ pub(super) struct Draft<'a> {
     n_requests: usize,
     /// Rows of `batches`.
     n_rows: usize,
+    /// The size of the namespace after the requests so far, if a quota limits it.
+    footprint: Footprint,
     authors: Authors,
 }
 
@@ -112,6 +116,7 @@ impl<'a> Draft<'a> {
             keyed: Vec::new(),
             n_requests: 0,
             n_rows: 0,
+            footprint: gathered.allowance.footprint,
             authors: Authors::default(),
         }
     }
@@ -228,6 +233,7 @@ impl<'a> Draft<'a> {
         }
         let matched = self.gathered.matched.as_ref().filter(|_| position == 0);
         let changes = Stage::new(self, &bound, batch).run(position, matched)?;
+        let footprint = self.check_quotas(batch, &bound, &changes)?;
         let Changes {
             newest,
             batches,
@@ -241,7 +247,7 @@ impl<'a> Draft<'a> {
             let message = "the write does not fit one commit with concurrent writes: send it again";
             return Err(Error::unavailable(message).with_retry_after_ms(100));
         }
-        self.n_rows = n_rows;
+        (self.n_rows, self.footprint) = (n_rows, footprint);
         self.newest.extend(newest);
         self.batches.extend(batches);
         self.authors.note_batches(self.batches.len());
@@ -249,6 +255,44 @@ impl<'a> Draft<'a> {
             self.schema = Arc::new(bound.schema);
         }
         Ok(outcome)
+    }
+
+    /// Returns the size of the namespace after a request. Errors: `QuotaExceeded`.
+    #[allow(
+        clippy::iter_over_hash_type,
+        reason = "counts do not depend on the order"
+    )]
+    fn check_quotas(
+        &self,
+        batch: &WriteBatch,
+        bound: &BoundWrite,
+        changes: &Changes,
+    ) -> Result<Footprint> {
+        let allowance = &self.gathered.allowance;
+        if bound.schema.vectors().len() > self.schema.vectors().len() {
+            allowance.quotas.check_dimensions(&bound.schema)?;
+        }
+        // Soft deletes and expiry rewrite rows, but are ways to make room.
+        let mut patched = batch.patches.iter().flat_map(|patch| &patch.attributes);
+        let adds_data = !batch.upserts.is_empty()
+            || batch.patch_by_filter.is_some()
+            || patched.any(|(name, _)| !name.starts_with('$'));
+        let mut growth = Growth::of_bytes(if adds_data {
+            changes.outcome.bytes_written
+        } else {
+            0
+        });
+        if allowance.quotas.limits_size() {
+            let is_row = |version: &NewestVersion| matches!(version, NewestVersion::Row { .. });
+            for (id, version) in &changes.newest {
+                let before = match self.newest.get(id) {
+                    Some(earlier) => is_row(earlier),
+                    None => allowance.exists(self.tail, id)?,
+                };
+                growth.count(before, is_row(version));
+            }
+        }
+        allowance.admit(self.footprint, growth, &bound.schema)
     }
 
     /// The current document of an id: from this group if it changed the id, otherwise from the state.

@@ -14,6 +14,7 @@ mod group;
 mod operations;
 mod pressure;
 mod purge;
+mod quota;
 mod replace;
 mod stage;
 #[cfg(test)]
@@ -31,6 +32,7 @@ use crate::lsm::state::Lifecycle;
 use crate::lsm::{Entry, settings};
 use crate::maintain;
 use crate::namespace::{Namespace, WriteReply, WriteRequest};
+use crate::runtime::CpuShare;
 use crate::telemetry::Span;
 use crate::types::WalSeq;
 use crate::types::document::WriteOutcome;
@@ -69,7 +71,9 @@ async fn submit(namespace: &Arc<Namespace>, request: WriteRequest) -> Result<Wri
         span: Span::child("write"),
     };
     if namespace.enqueue(request, reply)? {
-        shared.tasks.spawn(drain_queue(Arc::clone(namespace)));
+        shared
+            .tasks
+            .spawn(CpuShare::inherit(drain_queue(Arc::clone(namespace))));
     }
     answer.await.unwrap_or_else(|_| {
         Err(Error::outcome_unknown(

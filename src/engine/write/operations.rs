@@ -18,7 +18,7 @@ pub(crate) struct NetWrite {
     /// The schema after the valid operations.
     pub(super) schema: NamespaceSchema,
     /// The changes, which bind to that schema.
-    pub(super) batch: WriteBatch,
+    pub(crate) batch: WriteBatch,
     /// The counts of successful operations, and the failures.
     pub(crate) outcome: WriteOutcome,
 }

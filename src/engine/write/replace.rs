@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::authors::Authors;
 use super::group::check_level;
 use super::pressure::apply_backpressure;
+use super::quota::{Allowance, Growth};
 use crate::error::Result;
 use crate::format::Effects;
 use crate::format::wal::Body;
@@ -43,6 +44,12 @@ pub(crate) async fn replace(
         .iter()
         .map(|(id, _)| id.clone())
         .collect();
+    let remains: Vec<bool> = replacement
+        .documents
+        .iter()
+        .map(|(_, fields)| fields.is_some())
+        .collect();
+    let schema = Arc::clone(&replacement.schema);
     let (batch, is_new_schema) = (
         Id16(shared.entropy.next_u128()),
         replacement.schema != read.schema,
@@ -51,6 +58,7 @@ pub(crate) async fn replace(
         .compute
         .run(move || encode(&replacement, batch, is_new_schema))
         .await??;
+    let bytes_written = effects.upserts.as_ref().map_or(0, rows::logical_bytes);
     let mut guard = namespace.lock_log().await;
     for _ in 0..limits::LOST_SLOTS_MAX {
         let log = guard.live().await?;
@@ -58,6 +66,16 @@ pub(crate) async fn replace(
         if !is_current(log, read, &ids) {
             return Ok(None);
         }
+        let allowance = Allowance::read(namespace, log, || Ok(ids.clone())).await?;
+        let mut growth = Growth::of_bytes(bytes_written);
+        for (id, remains) in ids
+            .iter()
+            .zip(&remains)
+            .filter(|_| allowance.quotas.limits_size())
+        {
+            growth.count(allowance.exists(&log.tail, id)?, *remains);
+        }
+        allowance.admit(allowance.footprint, growth, &schema)?;
         let (tried, due) = guard
             .append(Some(batch), entry.clone(), effects.clone(), body.clone())
             .await?;
@@ -68,10 +86,11 @@ pub(crate) async fn replace(
                 seq,
                 rows_upserted: Some(effects.n_upserts() as u64),
                 rows_deleted: Some(effects.n_deletes() as u64),
-                bytes_written: effects.upserts.as_ref().map_or(0, rows::logical_bytes),
+                bytes_written,
                 ..WriteOutcome::default()
             };
             shared.metrics.write.count_rows(&outcome);
+            namespace.account.add_write(&outcome);
             return Ok(Some(outcome));
         }
     }

@@ -1,7 +1,26 @@
-//! Authentication: API keys and their principals.
+//! Authentication: operator keys, stored keys and tokens, and the principals they stand for.
 //!
-//! Must not know: HTTP, status codes, where keys are configured. Read `auth.rs` first.
+//! Owns: the access log in the bucket, which also holds the tenants. Must not know: HTTP routes, status codes, the engine. Read
+//! `authenticator.rs` first, then `principal.rs` and `log.rs`.
 
-pub mod auth;
+mod authenticator;
+mod claims;
+mod directory;
+mod jwks;
+mod keyring;
+mod keys;
+mod log;
+mod principal;
+mod signatures;
 
-pub use auth::{Keyring, Principal};
+pub use authenticator::Authenticator;
+pub use directory::Directory;
+pub use keys::{KeySpec, NewKey};
+pub use log::AccessLog;
+pub use principal::{Grant, Pattern, Principal, forbidden, parse_role};
+
+use crate::error::{Code, Error, ErrorKind};
+
+fn unauthenticated(message: impl Into<String>) -> Error {
+    Error::new(ErrorKind::Unauthenticated, Code::Unauthenticated, message)
+}

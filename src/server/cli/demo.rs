@@ -125,10 +125,10 @@ fn hashed(text: &str) -> [f32; DIMS] {
 }
 
 /// Example queries as runnable shell commands.
-pub(super) fn queries(address: &str) -> String {
+pub(super) fn queries(url: &str) -> String {
     let curl = |comment: &str, body: &str| {
         format!(
-            "\n# {comment}\ncurl -s http://{address}/v2/namespaces/{NAMESPACE}/query -H 'Content-Type: application/json' -d '{body}'\n"
+            "\n# {comment}\ncurl -s {url}/v2/namespaces/{NAMESPACE}/query -H 'Content-Type: application/json' -d '{body}'\n"
         )
     };
     let vector = hashed("A Pink Sky above a Grey Sea")

@@ -4,13 +4,15 @@ use super::wire;
 use crate::config::Settings;
 use crate::db::{Parts, preflight};
 use crate::error::Result;
+use crate::http::Tls;
 use crate::store;
 use crate::vector::kernel;
 
 /// Runs the checks and prints the results. Errors: the first failure.
 pub(super) fn doctor(settings: &Settings) -> Result<()> {
-    println!("settings: sound");
     wire::runtime()?.block_on(async {
+        Tls::load(&settings.tls).await?;
+        println!("settings: sound");
         let parts = Parts::open_unchecked(settings).await?;
         println!("distance kernels: {}", kernel::selected());
         println!("store: {}", parts.location);

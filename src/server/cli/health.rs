@@ -12,9 +12,16 @@ const WAIT: Duration = Duration::from_secs(2);
 /// Errors: `Unavailable` if the server is unreachable or not ready.
 pub(super) fn health(settings: &Settings) -> Result<()> {
     let address = reachable(settings.server.listen);
-    let status = ask(address).map_err(|error| {
+    let unreachable = |error| {
         Error::unavailable(format!("cannot reach a server on {address}")).with_source(error)
-    })?;
+    };
+    if settings.tls.cert.is_some() {
+        // The probe has no client certificate. A server listens exactly while it is ready.
+        return TcpStream::connect_timeout(&address, WAIT)
+            .map(drop)
+            .map_err(unreachable);
+    }
+    let status = ask(address).map_err(unreachable)?;
     match status.split(' ').nth(1) {
         Some("200") => Ok(()),
         _ => Err(Error::unavailable(format!(

@@ -6,9 +6,11 @@ use super::wire;
 use crate::config::Settings;
 use crate::db::Parts;
 use crate::error::{Code, Error, ErrorKind, Result};
+use crate::format::access::{self, AccessCheckpoint, AccessEntry};
 use crate::format::backup::{BACKUPS, Backup, BackupManifest};
 use crate::format::record::{self, Genesis, Hint, Marker, NameRecord, StoreRecord};
 use crate::format::segment::Footer;
+use crate::format::usage::{self, UsageRecord};
 use crate::format::{deletions, dirty, manifest, path, wal};
 use crate::store::Bucket;
 
@@ -110,6 +112,15 @@ fn describe(key: &str, bytes: &bytes::Bytes) -> Result<Json> {
         Some("names") => return to_json(&record::decode::<Backup>(key, bytes)?),
         Some("manifests") => return to_json(&record::decode::<BackupManifest>(key, bytes)?),
         _ => {}
+    }
+    if key.starts_with(access::ENTRIES) {
+        return to_json(&record::decode::<AccessEntry>(key, bytes)?);
+    }
+    if key.starts_with(access::CHECKPOINTS) {
+        return to_json(&record::decode::<AccessCheckpoint>(key, bytes)?);
+    }
+    if key.starts_with(usage::DELTAS) || key.starts_with(usage::TOTALS) {
+        return to_json(&record::decode::<UsageRecord>(key, bytes)?);
     }
     if path::parse_pin(path::namespace_of(key), key).is_some() {
         return to_json(&record::decode::<record::Pin>(key, bytes)?);

@@ -2,6 +2,7 @@
 //!
 //! Read `serve.rs` first.
 
+mod admin;
 mod client;
 mod demo;
 mod doctor;
@@ -51,6 +52,8 @@ enum Command {
     Backup(history::BackupArgs),
     /// Restore a backup
     Restore(history::RestoreArgs),
+    /// Manage API keys, quotas and statuses, and print usage and the audit log
+    Admin(Box<admin::AdminArgs>),
     /// Show a server's requests, latency, cache, store and busiest namespaces, live
     Top(top::TopArgs),
     /// Print a stored object as JSON, or list keys (read-only)
@@ -167,6 +170,7 @@ pub fn run() -> ExitCode {
         Command::Snapshot(args) => history::snapshot(args),
         Command::Backup(args) => history::backup(args),
         Command::Restore(args) => history::restore(args),
+        Command::Admin(args) => admin::admin(args),
         Command::Top(args) => top::top(args),
         Command::Inspect(args) => args
             .settings

@@ -1,6 +1,7 @@
 //! `elacsym serve`: starts the components and shuts them down in reverse order.
 
 use std::io::Write;
+use std::sync::Arc;
 
 use tokio::net::TcpListener;
 
@@ -8,10 +9,11 @@ use super::{demo, wire};
 use crate::config::{ConsoleMode, Settings};
 use crate::db::{Node, Parts};
 use crate::error::{Error, Result};
-use crate::http::{self, router};
+use crate::http::{self, Listener, Tls, router};
 use crate::observability::{log, otlp};
 use crate::runtime::clock::within_ms;
 use crate::runtime::shutdown::listen_for_signals;
+use crate::runtime::tasks::Tasks;
 use crate::runtime::{EventLoops, Shutdown, failpoint};
 use crate::store;
 
@@ -27,10 +29,14 @@ pub(super) fn serve(settings: Settings, with_demo: bool) -> Result<()> {
 }
 
 async fn run(settings: Settings, with_demo: bool) -> Result<()> {
+    let tls = Tls::load(&settings.tls).await?;
     let parts = Parts::open(&settings).await?;
     store::cloud::provide_tls();
     let _traces = otlp::Export::start(&settings.environment, &parts.metrics.trace);
     let mut node = Node::open(&settings, &parts).await?;
+    let app = wire::app(&node, &settings).await?;
+    let tenancy = Arc::clone(&app.tenancy);
+    tenancy.join().await;
     if with_demo {
         demo::load(node.engine()).await?;
     }
@@ -47,34 +53,49 @@ async fn run(settings: Settings, with_demo: bool) -> Result<()> {
         .map_err(|error| Error::internal("the listener has no address").with_source(error))?;
     let shutdown = Shutdown::new();
     let signals = listen_for_signals(shutdown.clone())?;
-    let app = router(wire::app(&node, &settings));
+    let url = format!(
+        "{}://{address}",
+        if tls.is_some() { "https" } else { "http" }
+    );
+    if tls.is_none() && !address.ip().is_loopback() {
+        tracing::info!("keys travel unencrypted unless a proxy terminates TLS: see `tls.cert`");
+    }
     tracing::info!(store = parts.location, "serving");
-    announce(&format!("listening on http://{address}"));
+    announce(&format!("listening on {url}"));
     if with_demo {
-        announce(&demo::queries(&address.to_string()));
+        announce(&demo::queries(&url));
         if settings.server.console != ConsoleMode::Off {
-            announce(&format!("# or open http://{address} in a browser"));
+            announce(&format!("# or open {url} in a browser"));
         }
     }
 
     node.start_background(&settings);
     let stop = shutdown.clone();
-    let server = http::serve(listener, app, &loops, async move {
-        stop.triggered().await;
-    });
+    let server = http::serve(
+        Listener::new(listener, &settings.server, tls),
+        router(app),
+        &loops,
+        async move {
+            stop.triggered().await;
+        },
+    );
     let mut server = std::pin::pin!(server);
+    // Requests that drain still need current keys, so this task outlasts them.
+    let (upkeep, following) = (Tasks::default(), Arc::clone(&tenancy));
+    upkeep.spawn(async move { following.run().await });
     let served = tokio::select! {
         () = &mut server => true,
         () = signals => false,
     };
     node.engine().drain();
     let grace_ms = settings.server.shutdown_grace_ms;
-    // One deadline covers in-flight requests, the work they started, dirty hints and disk cache writes.
+    // One deadline covers in-flight requests, the work they started, dirty hints, disk cache writes and usage.
     let finish = async {
         if !served {
             server.await;
         }
         node.finish().await;
+        tenancy.finish().await;
     };
     if within_ms(grace_ms, finish).await.is_none() {
         tracing::warn!(grace_ms, "stopped with requests still open");

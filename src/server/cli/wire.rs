@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use crate::access::Keyring;
 use crate::config::Settings;
 use crate::db::Node;
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::http::App;
 use crate::runtime::MemoryBudget;
 use crate::store::open;
+use crate::tenancy::Tenancy;
 
 /// Maximum wait for memory to hold a request body.
 const BODY_WAIT_MS: u64 = 2_000;
@@ -21,12 +21,13 @@ pub(super) fn runtime() -> Result<tokio::runtime::Runtime> {
         .map_err(|error| Error::internal("cannot start the async runtime").with_source(error))
 }
 
-/// Builds the state of the HTTP API.
-pub(super) fn app(node: &Node, settings: &Settings) -> App {
-    let world = node.world();
-    App {
+/// Builds the state of the HTTP API, and reads keys and tenants. Errors: `InvalidRequest` for the settings of tokens.
+pub(super) async fn app(node: &Node, settings: &Settings) -> Result<App> {
+    let (world, tenancy) = (node.world(), Tenancy::new(node.engine(), settings)?);
+    tenancy.load().await?;
+    Ok(App {
         engine: node.engine().clone(),
-        keyring: Arc::new(Keyring::new(settings.auth.key_digests.clone())),
+        tenancy: Arc::new(tenancy),
         metrics: Arc::clone(&world.metrics),
         budget: MemoryBudget::new(
             "request bodies",
@@ -37,7 +38,7 @@ pub(super) fn app(node: &Node, settings: &Settings) -> App {
         settings: Arc::new(settings.server.clone()),
         clock: Arc::clone(&world.clock),
         entropy: Arc::clone(&world.entropy),
-    }
+    })
 }
 
 /// Checks that the store exists. Opening creates a missing directory, which suits a server but would hide a mistyped path.

@@ -8,6 +8,7 @@ use axum::response::{IntoResponse, Response};
 
 use super::AppState;
 use super::body::{Payload, charge_response};
+use super::caller::Caller;
 use super::dto::copy::{Fork, parse_branch, parse_copy};
 use super::dto::estimate::EstimateReply;
 use super::dto::namespace::{MetadataVersion, list_view, metadata_view, parse_list, schema_view};
@@ -22,10 +23,12 @@ use super::dto::write::{WriteBody, parse_write};
 use super::dto::written::encode_write;
 use super::error::Problem;
 use super::extension::{Parameters, flag};
-use super::extract::{Author, Namespace, StartTime, idempotency_key, idempotency_text};
+use super::extract::{Namespace, StartTime, idempotency_key, idempotency_text};
 use super::operations::Runner;
 use super::stream::{self, WantsEvents, run_query};
+use super::tenant::Tenant;
 use super::{feed, history};
+use crate::engine::describe::NamespacePage;
 use crate::error::Error;
 use crate::query::reply::SubqueryResult;
 use crate::runtime::Meter;
@@ -37,8 +40,7 @@ type Answer = Result<Response, Problem>;
 pub(super) async fn write(
     State(state): State<AppState>,
     started: StartTime,
-    Namespace(name): Namespace,
-    Author(author): Author,
+    tenant: Tenant,
     headers: HeaderMap,
     RawQuery(parameters): RawQuery,
     sent: Payload,
@@ -56,21 +58,20 @@ pub(super) async fn write(
             Ok((body, key.map(|text| idempotency_key(&text, bytes))))
         })
         .await?;
-    let mut batch = match body {
+    let batch = match body {
         WriteBody::Batch(batch) => *batch,
         WriteBody::Fork(fork) => {
             return Box::pin(history::fork(
                 Runner::new(&state, &headers),
                 started,
-                &name,
+                &tenant,
                 fork,
             ))
             .await;
         }
     };
-    batch.author = author;
     let conditional = batch.reads_documents();
-    let outcome = state.engine.write(&name, batch, key).await?;
+    let outcome = tenant.write(batch, key).await?;
     let elapsed_ms = started.elapsed_ms(&state);
     let _span = Span::child("encode");
     Ok(json_bytes(encode_write(&outcome, conditional, elapsed_ms)?))
@@ -80,15 +81,15 @@ pub(super) async fn write(
 pub(super) async fn query(
     State(state): State<AppState>,
     started: StartTime,
-    Namespace(name): Namespace,
+    tenant: Tenant,
     WantsEvents(wants_events, last_event): WantsEvents,
     sent: Payload,
 ) -> Answer {
-    let (body, _reservation) = sent.parse(&state, parse_query).await?;
+    let (mut body, _reservation) = sent.parse(&state, parse_query).await?;
     if body.follows && wants_events {
-        return Ok(Box::pin(feed::follow(state, name, body, last_event)).await?);
+        return Ok(Box::pin(feed::follow(tenant, body, last_event)).await?);
     }
-    let answers = run_query(&state, &name, &body).await?;
+    let answers = run_query(&tenant, &mut body).await?;
     let elapsed_ms = started.elapsed_ms(&state);
     let _span = Span::child("encode");
     if wants_events {
@@ -117,12 +118,12 @@ pub(super) async fn estimate(
 /// `POST /v2/namespaces/{ns}/explain_query`: returns the plan for a query.
 pub(super) async fn explain(
     State(state): State<AppState>,
-    Namespace(name): Namespace,
+    tenant: Tenant,
     sent: Payload,
 ) -> Answer {
     let (mut body, _reservation) = sent.parse(&state, parse_query).await?;
     body.asked.explain = true;
-    let mut answers = state.engine.query(&name, &body.asked).await?;
+    let mut answers = tenant.query(&mut body.asked).await?;
     let Some(SubqueryResult::Plan(plan_text)) = answers.found.pop() else {
         return Err(Error::internal("an explain query returned no plan").into());
     };
@@ -130,16 +131,12 @@ pub(super) async fn explain(
 }
 
 /// `POST /v1/namespaces/{ns}/_debug/recall`.
-pub(super) async fn recall(
-    State(state): State<AppState>,
-    Namespace(name): Namespace,
-    sent: Payload,
-) -> Answer {
+pub(super) async fn recall(State(state): State<AppState>, tenant: Tenant, sent: Payload) -> Answer {
     // The seed only samples query vectors, so 64 bits suffice.
     let seed = state.entropy.next_u128() as u64;
     let parse = move |bytes: &[u8], meter: &Meter| parse_recall(bytes, seed, meter);
-    let (asked, _reservation) = sent.parse(&state, parse).await?;
-    let answers = state.engine.query(&name, &asked).await?;
+    let (mut asked, _reservation) = sent.parse(&state, parse).await?;
+    let answers = tenant.query(&mut asked).await?;
     Ok(json_bytes(encode_recall(&answers)?))
 }
 
@@ -156,25 +153,48 @@ pub(super) async fn delete(
     Ok(Json(Status::OK).into_response())
 }
 
-/// `GET /v1/namespaces`.
+/// `GET /v1/namespaces`: lists the names that the caller may read.
 pub(super) async fn list(
     State(state): State<AppState>,
+    caller: Caller,
     parameters: Result<Query<Vec<(String, String)>>, axum::extract::rejection::QueryRejection>,
 ) -> Answer {
     let Query(parameters) =
         parameters.map_err(|error| Error::invalid("invalid query string").with_source(error))?;
     let request = parse_list(&parameters)?;
-    let after = request.after.as_ref();
-    let page = state
-        .engine
-        .list(&request.prefix, after, request.page_size)
-        .await?;
+    let (after, size, mut page) = (
+        request.after.as_ref(),
+        request.page_size,
+        NamespacePage::default(),
+    );
+    for pattern in caller.principal().readable(&request.prefix) {
+        // A name sorts before all that it is a prefix of.
+        let found = state
+            .engine
+            .list(
+                &pattern.stem,
+                after,
+                if pattern.is_prefix { size } else { 1 },
+            )
+            .await?;
+        page.names.extend(
+            found
+                .names
+                .into_iter()
+                .filter(|name| pattern.matches(name.as_str())),
+        );
+        if page.names.len() > size || (pattern.is_prefix && found.next_after.is_some()) {
+            page.names.truncate(size);
+            page.next_after = page.names.last().cloned();
+            break;
+        }
+    }
     Ok(Json(list_view(&page)).into_response())
 }
 
 /// `GET /v1/namespaces/{ns}/schema`.
-pub(super) async fn schema(State(state): State<AppState>, Namespace(name): Namespace) -> Answer {
-    let description = state.engine.describe(&name).await?;
+pub(super) async fn schema(tenant: Tenant) -> Answer {
+    let description = tenant.describe().await?;
     Ok(Json(schema_view(&description.schema)).into_response())
 }
 
@@ -190,23 +210,19 @@ pub(super) async fn update_schema(
 }
 
 /// `GET /v1/namespaces/{ns}/metadata`.
-pub(super) async fn metadata_v1(state: State<AppState>, name: Namespace) -> Answer {
-    metadata(state, name, MetadataVersion::V1).await
+pub(super) async fn metadata_v1(tenant: Tenant) -> Answer {
+    metadata(&tenant, MetadataVersion::V1).await
 }
 
 /// `GET /v2/namespaces/{ns}/metadata`.
-pub(super) async fn metadata_v2(state: State<AppState>, name: Namespace) -> Answer {
-    metadata(state, name, MetadataVersion::V2).await
+pub(super) async fn metadata_v2(tenant: Tenant) -> Answer {
+    metadata(&tenant, MetadataVersion::V2).await
 }
 
-async fn metadata(
-    State(state): State<AppState>,
-    Namespace(name): Namespace,
-    version: MetadataVersion,
-) -> Answer {
-    let description = state.engine.describe(&name).await?;
+async fn metadata(tenant: &Tenant, version: MetadataVersion) -> Answer {
+    let description = tenant.describe().await?;
     if description.unindexed_rows > 0 {
-        state.engine.bring_up_to_date(&name);
+        tenant.state().engine.bring_up_to_date(tenant.name());
     }
     Ok(Json(metadata_view(&description, version)).into_response())
 }

@@ -16,11 +16,12 @@ use super::dto::views::{RowFormat, RowView};
 use super::error::Problem;
 use super::extension::{Parameters, known_only, metric_of, seconds_of};
 use super::extract::{NamedPath, Namespace, StartTime};
+use super::tenant::Tenant;
 use super::writer::Writer;
-use crate::error::{Code, Result};
+use crate::error::Result;
 use crate::query::reply::SubqueryResult;
 use crate::query::request::Query;
-use crate::types::NamespaceName;
+use crate::tenancy::existing;
 use crate::types::document::{Document, RawAttributes, RawValue, WriteBatch};
 use crate::types::operation::{DocumentOperation, OperationKind, document_not_found};
 use crate::types::system::TTL_SECONDS;
@@ -32,7 +33,7 @@ type Answer<T = CommitReply> = Result<Json<T>, Problem>;
 
 /// The namespace and document id of a path.
 pub(super) struct DocumentPath {
-    name: NamespaceName,
+    tenant: Tenant,
     id: RawValue,
 }
 
@@ -40,9 +41,9 @@ impl FromRequestParts<AppState> for DocumentPath {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, state: &AppState) -> Result<Self, Problem> {
-        let NamedPath(name, id) = NamedPath::from_request_parts(parts, state).await?;
+        let NamedPath(_, id) = NamedPath::from_request_parts(parts, state).await?;
         Ok(Self {
-            name,
+            tenant: Tenant::from_request_parts(parts, state).await?,
             id: RawValue::id_of_text(&id),
         })
     }
@@ -58,7 +59,7 @@ impl DocumentPath {
     }
 
     async fn commit(&self, writer: &Writer, kind: OperationKind, batch: WriteBatch) -> Answer {
-        let mut outcome = writer.commit(&self.name, batch).await?;
+        let mut outcome = writer.commit(&self.tenant, batch).await?;
         match outcome.failures.pop() {
             Some((_, failure)) => Err(failure.into_error(kind, &self.id).into()),
             None => Ok(Json(CommitReply {
@@ -84,9 +85,9 @@ pub(super) async fn get(
     State(state): State<AppState>,
     path: DocumentPath,
 ) -> Result<Response, Problem> {
-    let mut response = state
-        .engine
-        .query(&path.name, &Query::document(path.id.clone()).into())
+    let mut response = path
+        .tenant
+        .query(&mut Query::document(path.id.clone()).into())
         .await?;
     let rows = response
         .found
@@ -136,7 +137,7 @@ async fn write(
     if let Some((name, _)) = attributes
         .iter_mut()
         .find(|(name, _)| **name == *TTL_OPTION)
-        && !has_attribute(&writer.state, &path.name, TTL_OPTION).await?
+        && !has_attribute(&path.tenant, TTL_OPTION).await?
     {
         *name = TTL_SECONDS.into();
     }
@@ -150,12 +151,9 @@ async fn write(
     path.commit(&writer, kind, batch).await
 }
 
-async fn has_attribute(state: &AppState, name: &NamespaceName, attribute: &str) -> Result<bool> {
-    match state.engine.describe(name).await {
-        Ok(description) => Ok(description.schema.get(attribute).is_some()),
-        Err(error) if error.code() == Code::NamespaceNotFound => Ok(false),
-        Err(error) => Err(error),
-    }
+async fn has_attribute(tenant: &Tenant, attribute: &str) -> Result<bool> {
+    let description = existing(tenant.describe().await)?;
+    Ok(description.is_some_and(|description| description.schema.get(attribute).is_some()))
 }
 
 /// `DELETE /v1/namespaces/{ns}/documents/{id}`.
@@ -182,13 +180,9 @@ pub(super) async fn set_ttl(mut writer: Writer, path: DocumentPath, sent: Payloa
 }
 
 /// `POST /v1/namespaces/{ns}/batch`.
-pub(super) async fn batch(
-    mut writer: Writer,
-    Namespace(name): Namespace,
-    sent: Payload,
-) -> Answer<BatchReply> {
+pub(super) async fn batch(mut writer: Writer, tenant: Tenant, sent: Payload) -> Answer<BatchReply> {
     let batch = writer.parse(sent, parse_batch).await?;
-    Ok(Json(writer.commit_batch(&name, batch).await?))
+    Ok(Json(writer.commit_batch(&tenant, batch).await?))
 }
 
 /// `POST /v1/namespaces/{ns}/expire`.

@@ -48,7 +48,7 @@ impl Problem {
                 response.headers_mut().insert(name, value.clone());
             }
         }
-        if !retry_may_help(self.error.kind(), self.status) {
+        if !retry_may_help(&self.error, self.status) {
             let never = HeaderValue::from_static("false");
             response.headers_mut().insert(SHOULD_RETRY, never);
         }
@@ -104,8 +104,9 @@ pub(super) fn status(kind: ErrorKind) -> StatusCode {
     }
 }
 
-/// Whether a retry may succeed. False only where clients would guess wrong: they retry 409 and all 5xx.
-fn retry_may_help(kind: ErrorKind, status: StatusCode) -> bool {
-    !matches!(kind, ErrorKind::Conflict | ErrorKind::Corrupted)
+/// Whether a retry may succeed. False only where clients would guess wrong: they retry 409, 429 and all 5xx.
+fn retry_may_help(error: &Error, status: StatusCode) -> bool {
+    !matches!(error.kind(), ErrorKind::Conflict | ErrorKind::Corrupted)
+        && error.code() != Code::QuotaExceeded
         && status != StatusCode::NOT_IMPLEMENTED
 }

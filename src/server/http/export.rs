@@ -13,12 +13,13 @@ use super::dto::query::parse_query;
 use super::dto::reply::encode_query;
 use super::error::Problem;
 use super::extension::{Parameters, known_only};
-use super::extract::{Namespace, StartTime};
+use super::extract::StartTime;
+use super::tenant::Tenant;
 use crate::error::{Error, Result};
 use crate::runtime::Meter;
 
 /// Documents per page.
-const PAGE_ROWS: usize = 1_000;
+const PAGE_ROWS: u64 = 1_000;
 /// Memory limit for parsing the generated query.
 const QUERY_BYTES_MAX: u64 = 1 << 20;
 
@@ -40,7 +41,7 @@ pub(super) struct Export {
 pub(super) async fn export(
     State(state): State<AppState>,
     started: StartTime,
-    Namespace(name): Namespace,
+    tenant: Tenant,
     parameters: Parameters,
 ) -> std::result::Result<Response, Problem> {
     // Clients send an empty cursor for the first page.
@@ -49,15 +50,15 @@ pub(super) async fn export(
     let cursor = cursor.filter(|cursor| !matches!(cursor.as_str(), "" | "None" | "null"));
     let query = json!({
         "rank_by": ["id", "asc"],
-        "limit": PAGE_ROWS,
+        "limit": tenant.quotas().max_results_per_query.unwrap_or(PAGE_ROWS).clamp(1, PAGE_ROWS),
         "include_attributes": true,
         "cursor": cursor.map_or(json!(true), Value::String),
     });
-    let body = {
+    let mut body = {
         let meter = Meter::new(state.budget.clone(), 0, QUERY_BYTES_MAX);
         parse_query(query.to_string().as_bytes(), &meter)?
     };
-    let answers = state.engine.query(&name, &body.asked).await?;
+    let answers = tenant.query(&mut body.asked).await?;
     let bytes = encode_query(&answers, body.form, started.elapsed_ms(&state))?;
     Ok(Json(columns(&bytes)?).into_response())
 }

@@ -1,17 +1,14 @@
-//! Authentication middleware and request extractors: caller, namespace, start time.
+//! Request extractors: namespace, start time, idempotency key.
 
 use std::sync::{Arc, OnceLock};
 
-use axum::extract::{FromRequestParts, Path, Request, State};
+use axum::extract::{FromRequestParts, Path};
+use axum::http::HeaderMap;
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, header};
-use axum::middleware::Next;
-use axum::response::{IntoResponse, Response};
 use sha2::{Digest, Sha256};
 
+use super::AppState;
 use super::error::Problem;
-use super::{AppState, HEALTH, LIVEZ, METRICS, OPENAPI, READY, READYZ, console};
-use crate::access::Principal;
 use crate::engine::IdempotencyKey;
 use crate::error::{Error, Result};
 use crate::types::NamespaceName;
@@ -21,69 +18,19 @@ const IDEMPOTENCY_KEY: &str = "idempotency-key";
 /// Longest `Idempotency-Key`, bytes.
 const IDEMPOTENCY_KEY_BYTES_MAX: usize = 255;
 
-/// Whether a path needs no key: probes, scrapers and a browser that loads the console carry none.
-pub(super) fn is_public(path: &str) -> bool {
-    matches!(path, LIVEZ | READY | READYZ | HEALTH | METRICS | OPENAPI) || console::serves(path)
-}
-
-/// Requires a valid key, even for unknown paths, so that unauthenticated clients cannot probe for routes.
-pub(super) async fn authenticate(
-    State(state): State<AppState>,
-    mut request: Request,
-    next: Next,
-) -> Response {
-    if is_public(request.uri().path()) {
-        return next.run(request).await;
-    }
-    match state.keyring.verify(bearer(request.headers())) {
-        Ok(principal) => {
-            if let Some(caller) = request.extensions().get::<Caller>() {
-                caller.tell(&principal);
-            }
-            request.extensions_mut().insert(principal);
-            next.run(request).await
-        }
-        Err(error) => Problem::from(error).into_response(),
-    }
-}
-
-/// The token of `Authorization: Bearer <token>`.
-fn bearer(headers: &HeaderMap) -> Option<&str> {
-    let value = headers.get(header::AUTHORIZATION)?.to_str().ok()?;
-    let (scheme, token) = value.trim().split_once(' ')?;
-    scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
-}
-
 /// The caller's name, shared with the outer layer so that it is logged even if the handler is cancelled.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Caller(Arc<OnceLock<String>>);
+pub(super) struct CallerName(Arc<OnceLock<String>>);
 
-impl Caller {
-    fn tell(&self, principal: &Principal) {
+impl CallerName {
+    pub(super) fn tell(&self, name: &str) {
         // A request is authenticated once; a second call would be ignored.
-        let _ = self.0.set(principal.name.clone());
+        let _ = self.0.set(name.to_owned());
     }
 
     /// The name of the caller's key, never the key itself; empty if the key was missing or invalid.
     pub(super) fn name(&self) -> &str {
         self.0.get().map_or("", String::as_str)
-    }
-}
-
-/// The name of the request's API key; `None` on an open server.
-#[derive(Debug, Clone)]
-pub(super) struct Author(pub(super) Option<Arc<str>>);
-
-impl FromRequestParts<AppState> for Author {
-    type Rejection = std::convert::Infallible;
-
-    async fn from_request_parts(
-        parts: &mut Parts,
-        state: &AppState,
-    ) -> std::result::Result<Self, Self::Rejection> {
-        let principal = parts.extensions.get::<Principal>();
-        let principal = principal.filter(|_| !state.keyring.is_open());
-        Ok(Self(principal.map(|sender| sender.name.as_str().into())))
     }
 }
 
@@ -144,6 +91,21 @@ impl FromRequestParts<AppState> for NamedPath {
         let Path((namespace, name)) =
             path.map_err(|_| Error::invalid("invalid path: expected percent-encoded UTF-8"))?;
         Ok(Self(NamespaceName::parse(&namespace)?, name))
+    }
+}
+
+/// The only parameter of a path, percent-decoded.
+pub(super) struct PathName(pub(super) String);
+
+impl FromRequestParts<AppState> for PathName {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, state: &AppState) -> Result<Self, Problem> {
+        let path = Path::<String>::from_request_parts(parts, state).await;
+        Ok(Self(
+            path.map_err(|_| Error::invalid("invalid path: expected percent-encoded UTF-8"))?
+                .0,
+        ))
     }
 }
 

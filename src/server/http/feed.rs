@@ -9,17 +9,18 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures::stream::{self, StreamExt};
 
-use super::AppState;
 use super::body::charge_response;
 use super::dto::query::QueryBody;
 use super::dto::stream::{Delimiters, encode_stream};
 use super::paths::QUERY;
 use super::stream::{EVENT_HEADERS, error_message};
+use super::tenant::Tenant;
 use crate::error::{Error, Result};
 use crate::query::reply::{QueryResponse, SubqueryResult};
 use crate::query::request::{AsOf, Paging, Point, Subquery};
 use crate::runtime::clock::within_ms;
-use crate::types::{NamespaceId, NamespaceName, WalSeq};
+use crate::tenancy::QueryPermit;
+use crate::types::{NamespaceId, WalSeq};
 
 /// Interval between looks at the log, milliseconds. Each is one request to the store.
 const POLL_MS: u64 = 250;
@@ -28,8 +29,9 @@ const POLLS_A_HEARTBEAT: u32 = 60;
 
 /// The follower of a feed, with its next request.
 struct Follower {
-    state: AppState,
-    name: NamespaceName,
+    tenant: Tenant,
+    /// An open feed counts as a running query.
+    _permit: Option<QueryPermit>,
     body: QueryBody,
     /// The position up to which all changes were sent; `None` between the pages of one state.
     position: Option<WalSeq>,
@@ -39,14 +41,13 @@ struct Follower {
 ///
 /// Errors: those of the first page.
 pub(super) async fn follow(
-    state: AppState,
-    name: NamespaceName,
-    body: QueryBody,
+    tenant: Tenant,
+    mut body: QueryBody,
     last_event: Option<HeaderValue>,
 ) -> Result<Response> {
     let mut feed = Follower {
-        state,
-        name,
+        _permit: tenant.begin_query(&mut body.asked).await?,
+        tenant,
         body,
         position: None,
     };
@@ -65,7 +66,11 @@ pub(super) async fn follow(
         Some(match feed.next().await? {
             Ok(events) => (events, Some(feed)),
             Err(error) => (
-                format!("data: {}\n\n", error_message(&feed.state, QUERY, &error)).into(),
+                format!(
+                    "data: {}\n\n",
+                    error_message(feed.tenant.state(), QUERY, &error)
+                )
+                .into(),
                 None,
             ),
         })
@@ -87,7 +92,7 @@ impl Follower {
     async fn next(&mut self) -> Option<Result<Bytes>> {
         for poll in 1.. {
             let pause_ms = self.position.map_or(0, |_| POLL_MS);
-            if within_ms(pause_ms, self.state.engine.draining())
+            if within_ms(pause_ms, self.tenant.state().engine.draining())
                 .await
                 .is_some()
             {
@@ -114,13 +119,13 @@ impl Follower {
         None
     }
 
-    async fn query(&self) -> Result<QueryResponse> {
-        let limit_ms = self.state.settings.request_timeout_ms;
-        let page = within_ms(
-            limit_ms,
-            Box::pin(self.state.engine.query(&self.name, &self.body.asked)),
-        )
-        .await;
+    async fn query(&mut self) -> Result<QueryResponse> {
+        let limit_ms = self.tenant.state().settings.request_timeout_ms;
+        let page = async {
+            self.tenant.confirm().await?;
+            self.tenant.run(&mut self.body.asked).await
+        };
+        let page = within_ms(limit_ms, Box::pin(page)).await;
         page.unwrap_or_else(|| {
             Err(Error::unavailable(format!(
                 "the query timed out after {limit_ms} ms"
@@ -153,7 +158,7 @@ impl Follower {
             events.extend(format!("id: {seq}@{namespace}\n\n").bytes());
             self.resume(as_of);
         }
-        charge_response(&self.state, events)
+        charge_response(self.tenant.state(), events)
     }
 
     fn resume(&mut self, as_of: AsOf) {

@@ -6,6 +6,7 @@ use axum::response::{IntoResponse, Response};
 
 use super::AppState;
 use super::body::{Payload, charge_response};
+use super::caller::Caller;
 use super::data_plane::json_bytes;
 use super::dto::copy::{CopyRequest, Fork, parse_copy};
 use super::dto::history::{
@@ -17,13 +18,16 @@ use super::dto::status::Status;
 use super::dto::written::copy_reply;
 use super::error::Problem;
 use super::extension::{Parameters, known_only};
-use super::extract::{Author, NamedPath, Namespace, StartTime};
+use super::extract::{NamedPath, Namespace, StartTime};
 use super::operations::{Runner, respond};
+use super::permission::{Action, check_operator};
+use super::tenant::Tenant;
 use crate::engine::{BackupReport, Merge, Operation, Report, Undo};
 use crate::error::{Error, Result};
 use crate::query::request::Point;
+use crate::tenancy::check_status;
+use crate::types::WalSeq;
 use crate::types::document::RawValue;
-use crate::types::{NamespaceName, WalSeq};
 
 /// The default and the maximum number of versions in a response.
 const VERSIONS: usize = 20;
@@ -35,12 +39,13 @@ type Answer = Result<Response, Problem>;
 pub(super) async fn fork(
     runner: Runner,
     started: StartTime,
-    name: &NamespaceName,
+    tenant: &Tenant,
     fork: Fork,
 ) -> Answer {
-    let state = &runner.state;
+    let (state, name) = (&runner.state, tenant.name());
     match fork {
         Fork::Branch(source) => {
+            tenant.caller().allow(Action::Inspect, &source)?;
             let report = state.engine.branch(name, &source).await?;
             Ok(Json(copy_reply(&report, started.elapsed_ms(state))).into_response())
         }
@@ -48,7 +53,7 @@ pub(super) async fn fork(
         Fork::Copy(copy) => {
             respond(
                 name,
-                &*begin_copy(state, name, copy)?,
+                &*begin_copy(tenant, copy).await?,
                 if runner.may_poll {
                     runner.wait_ms
                 } else {
@@ -63,11 +68,11 @@ pub(super) async fn fork(
 /// `POST /v2/namespaces/{ns}/async`: starts a copy.
 pub(super) async fn start_copy(
     State(state): State<AppState>,
-    Namespace(name): Namespace,
+    tenant: Tenant,
     sent: Payload,
 ) -> Answer {
     let (copy, _reservation) = sent.parse(&state, parse_copy).await?;
-    let token = begin_copy(&state, &name, copy)?.token();
+    let token = begin_copy(&tenant, copy).await?.token();
     Ok(Json(OperationHandle {
         status: OperationState::Running,
         token,
@@ -75,16 +80,26 @@ pub(super) async fn start_copy(
     .into_response())
 }
 
-fn begin_copy(
-    state: &AppState,
-    name: &NamespaceName,
-    copy: CopyRequest,
-) -> Result<std::sync::Arc<Operation>> {
-    if let Some(key) = &copy.api_key {
-        state
-            .keyring
-            .verify(Some(key))
-            .map_err(|error| error.within("`source_api_key`"))?;
+async fn begin_copy(tenant: &Tenant, copy: CopyRequest) -> Result<std::sync::Arc<Operation>> {
+    let (state, name) = (tenant.state(), tenant.name());
+    let other = match &copy.api_key {
+        Some(key) => Some(
+            state
+                .tenancy
+                .auth
+                .authenticate(Some(key))
+                .await
+                .map_err(|error| error.within("`source_api_key`"))?,
+        ),
+        None => None,
+    };
+    let reader = other.as_deref().unwrap_or(tenant.caller().principal());
+    if state.engine.is_own(&copy.location) {
+        Action::Inspect.check(reader, Some(&copy.source))?;
+        check_status(&copy.source, state.tenancy.terms(&copy.source).0, false)?;
+    } else {
+        // Another URL may lead to this bucket, or to other tenants' backups.
+        check_operator(reader, "a copy from another bucket")?;
     }
     let (engine, target) = (state.engine.clone(), name.clone());
     state.engine.begin(
@@ -134,12 +149,14 @@ pub(super) async fn delete_snapshot(
 pub(super) async fn restore_snapshot(
     State(state): State<AppState>,
     started: StartTime,
+    caller: Caller,
     NamedPath(name, snapshot): NamedPath,
     parameters: Parameters,
     sent: Payload,
 ) -> Answer {
     refuse_parameters(parameters)?;
     let (target, _reservation) = sent.parse(&state, parse_snapshot_restore).await?;
+    caller.allow(Action::Manage, target.as_ref().unwrap_or(&name))?;
     let report = state
         .engine
         .restore_snapshot(&name, &snapshot, target.as_ref())
@@ -150,12 +167,14 @@ pub(super) async fn restore_snapshot(
 /// `POST /v1/namespaces/{ns}/backups`.
 pub(super) async fn create_backup(
     runner: Runner,
+    caller: Caller,
     Namespace(name): Namespace,
     parameters: Parameters,
     sent: Payload,
 ) -> Answer {
     refuse_parameters(parameters)?;
     let ((backup, url, is_full), _reservation) = sent.parse(&runner.state, parse_backup).await?;
+    let url = allow_destination(&caller, url)?;
     runner
         .run(&name, |engine, name| async move {
             engine
@@ -169,12 +188,13 @@ pub(super) async fn create_backup(
 /// `GET /v1/namespaces/{ns}/backups`.
 pub(super) async fn backups(
     State(state): State<AppState>,
+    caller: Caller,
     Namespace(name): Namespace,
     parameters: Parameters,
 ) -> Answer {
     let backups = state
         .engine
-        .backups(&name, destination(parameters)?.as_deref())
+        .backups(&name, destination(&caller, parameters)?.as_deref())
         .await?;
     Ok(Json(Backups {
         backups: backups.into_iter().map(Into::into).collect(),
@@ -185,12 +205,13 @@ pub(super) async fn backups(
 /// `DELETE /v1/namespaces/{ns}/backups/{name}`.
 pub(super) async fn delete_backup(
     State(state): State<AppState>,
+    caller: Caller,
     NamedPath(name, backup): NamedPath,
     parameters: Parameters,
 ) -> Answer {
     state
         .engine
-        .delete_backup(&name, &backup, destination(parameters)?.as_deref())
+        .delete_backup(&name, &backup, destination(&caller, parameters)?.as_deref())
         .await?;
     Ok(Json(Status::OK).into_response())
 }
@@ -198,10 +219,11 @@ pub(super) async fn delete_backup(
 /// `GET /v1/namespaces/{ns}/backups/{name}/verify`.
 pub(super) async fn verify_backup(
     runner: Runner,
+    caller: Caller,
     NamedPath(name, backup): NamedPath,
     parameters: Parameters,
 ) -> Answer {
-    let url = destination(parameters)?;
+    let url = destination(&caller, parameters)?;
     let verify = |engine: crate::engine::Engine, name| async move {
         let verified = engine.verify_backup(&name, &backup, url.as_deref()).await?;
         Ok(Report::Backup(BackupReport {
@@ -217,12 +239,15 @@ pub(super) async fn verify_backup(
 /// `POST /v1/namespaces/{ns}/backups/{name}/restore`.
 pub(super) async fn restore_backup(
     runner: Runner,
+    caller: Caller,
     NamedPath(name, backup): NamedPath,
     parameters: Parameters,
     sent: Payload,
 ) -> Answer {
     refuse_parameters(parameters)?;
     let ((url, target), _reservation) = sent.parse(&runner.state, parse_backup_restore).await?;
+    let url = allow_destination(&caller, url)?;
+    caller.allow(Action::Manage, target.as_ref().unwrap_or(&name))?;
     runner
         .run(&name, |engine, name| async move {
             engine
@@ -236,15 +261,16 @@ pub(super) async fn restore_backup(
 /// `POST /v1/namespaces/{ns}/merge`.
 pub(super) async fn merge(
     runner: Runner,
-    Namespace(name): Namespace,
-    Author(author): Author,
+    tenant: Tenant,
     parameters: Parameters,
     sent: Payload,
 ) -> Answer {
     refuse_parameters(parameters)?;
     let (request, _reservation) = sent.parse(&runner.state, parse_merge).await?;
+    tenant.caller().allow(Action::Inspect, &request.from)?;
+    let author = tenant.author();
     runner
-        .run(&name, |engine, name| async move {
+        .run(tenant.name(), |engine, name| async move {
             engine
                 .merge(&name, &Merge { author, ..request })
                 .await
@@ -256,15 +282,15 @@ pub(super) async fn merge(
 /// `POST /v1/namespaces/{ns}/undo`.
 pub(super) async fn undo(
     runner: Runner,
-    Namespace(name): Namespace,
-    Author(author): Author,
+    tenant: Tenant,
     parameters: Parameters,
     sent: Payload,
 ) -> Answer {
     refuse_parameters(parameters)?;
     let (request, _reservation) = sent.parse(&runner.state, parse_undo).await?;
+    let author = tenant.author();
     runner
-        .run(&name, |engine, name| async move {
+        .run(tenant.name(), |engine, name| async move {
             engine
                 .undo(&name, &Undo { author, ..request })
                 .await
@@ -311,10 +337,19 @@ pub(super) async fn versions(
     )?))
 }
 
-fn destination(parameters: Parameters) -> Result<Option<String>> {
-    Ok(known_only(parameters, &["destination_url"])?
-        .pop()
-        .map(|(_, url)| url))
+fn destination(caller: &Caller, parameters: Parameters) -> Result<Option<String>> {
+    allow_destination(
+        caller,
+        known_only(parameters, &["destination_url"])?
+            .pop()
+            .map(|(_, url)| url),
+    )
+}
+
+/// Other destinations than the default are opened with the server's credentials, so only operators choose them.
+fn allow_destination(caller: &Caller, url: Option<String>) -> Result<Option<String>> {
+    url.map(|url| check_operator(caller.principal(), "`destination_url`").map(|()| url))
+        .transpose()
 }
 
 /// An ignored `?target=` or `?dry_run=` would overwrite documents.

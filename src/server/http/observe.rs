@@ -8,10 +8,13 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use futures::FutureExt;
 
+use super::authorize::permission_of;
 use super::error::Problem;
-use super::extract::{Caller, StartTime, is_public};
+use super::extract::{CallerName, StartTime};
 use super::paths::*;
-use super::{AppState, console, unserved};
+use super::permission::Permission;
+use super::routes::routes_of;
+use super::{AppState, unserved};
 use crate::error::Error;
 use crate::runtime::clock::within_ms;
 use crate::telemetry::metrics::known_method;
@@ -59,22 +62,25 @@ struct RequestInfo {
     request_id: String,
     method: Method,
     route: &'static str,
+    permission: Permission,
     namespace: String,
-    caller: Caller,
+    caller: CallerName,
     span: Span,
 }
 
 impl RequestInfo {
     fn new(request: &Request, entropy: &dyn Entropy) -> Self {
         let route = route_label(request.extensions().get::<MatchedPath>());
+        let permission = permission_of(request);
         Self {
+            permission,
             request_id: request_id(request.headers(), entropy),
             method: request.method().clone(),
             route,
             namespace: namespace_of(route, request.uri().path()),
-            caller: Caller::default(),
+            caller: CallerName::default(),
             // Probes and scrapes would drown the traces of requests.
-            span: if is_public(route) {
+            span: if permission == Permission::Public {
                 Span::default()
             } else {
                 Span::server(route, request.headers())
@@ -84,8 +90,11 @@ impl RequestInfo {
 
     /// Whether a cancelled request may have taken effect.
     fn changes(&self) -> bool {
-        !self.method.is_safe()
-            && matches!(
+        if self.method.is_safe() {
+            return false;
+        }
+        self.permission == Permission::Operator
+            || matches!(
                 self.route,
                 NAMESPACE
                     | SCHEMA
@@ -144,14 +153,18 @@ impl RequestInfo {
         match status {
             500 => tracing::error!(request_id, trace_id, route, status, error, "request failed"),
             502.. => tracing::warn!(request_id, trace_id, route, status, error, "request failed"),
-            _ => tracing::debug!(
-                request_id,
-                trace_id,
-                route,
-                status,
-                error,
-                "request refused"
-            ),
+            _ => {
+                // The message may quote the documents of the request.
+                let error = problem.error().code().name();
+                tracing::debug!(
+                    request_id,
+                    trace_id,
+                    route,
+                    status,
+                    error,
+                    "request refused"
+                );
+            }
         }
     }
 
@@ -161,6 +174,10 @@ impl RequestInfo {
         let (request_id, method) = (self.request_id.as_str(), self.method.as_str());
         let (route, namespace) = (self.route, self.namespace.as_str());
         let key = self.caller.name();
+        // Without a key, anyone could fill the log.
+        if self.permission.is_administrative() && !key.is_empty() {
+            tracing::info!(target: "elacsym::audit", request_id, method, route, status, namespace, key, "administrative call");
+        }
         if elapsed_ms > state.settings.slow_request_ms {
             tracing::info!(
                 request_id,
@@ -219,21 +236,19 @@ fn route_label(matched: Option<&MatchedPath>) -> &'static str {
     let Some(matched) = matched else {
         return NO_ROUTE;
     };
-    let mut known = SERVED
-        .into_iter()
-        .chain(console::ROUTES)
-        .chain(unserved::PATHS);
-    known
+    let served = routes_of(matched.as_str()).iter().map(|route| route.path);
+    served
+        .chain(unserved::PATHS)
         .find(|path| *path == matched.as_str())
         .unwrap_or(NO_ROUTE)
 }
 
 /// The raw namespace segment of the path, for logs; empty if the route has none.
 fn namespace_of(route: &str, path: &str) -> String {
-    if !route.contains("{ns}") {
-        return String::new();
-    }
-    let name = path.split('/').nth(3).unwrap_or_default();
+    let mut segments = route.split('/').zip(path.split('/'));
+    let name = segments
+        .find(|(pattern, _)| *pattern == "{ns}")
+        .map_or("", |(_, name)| name);
     name.chars()
         .take(limits::NAMESPACE_NAME_BYTES_MAX)
         .collect()
@@ -283,8 +298,9 @@ mod tests {
                 request_id: String::new(),
                 method: method.clone(),
                 route,
+                permission: Permission::Key,
                 namespace: String::new(),
-                caller: Caller::default(),
+                caller: CallerName::default(),
                 span: Span::default(),
             };
             assert_eq!(request.timed_out(1).kind(), kind, "{method} {route}");

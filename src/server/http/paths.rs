@@ -45,7 +45,25 @@ pub(super) const BACKUP_VERIFY: &str = "/v1/namespaces/{ns}/backups/{name}/verif
 pub(super) const MERGE: &str = "/v1/namespaces/{ns}/merge";
 pub(super) const UNDO: &str = "/v1/namespaces/{ns}/undo";
 pub(super) const VERSIONS: &str = "/v1/namespaces/{ns}/documents/{id}/history";
+pub(super) const LIMITS: &str = "/v1/limits";
+pub(super) const TENANTS: &str = "/v1/admin/namespaces";
+pub(super) const TENANT: &str = "/v1/admin/namespaces/{ns}";
+pub(super) const TENANT_QUOTAS: &str = "/v1/admin/namespaces/{ns}/quotas";
+pub(super) const TENANT_STATUS: &str = "/v1/admin/namespaces/{ns}/status";
+pub(super) const TENANT_STATS: &str = "/v1/admin/namespaces/{ns}/stats";
+pub(super) const TOTALS: &str = "/v1/admin/stats";
+pub(super) const TIERS: &str = "/v1/admin/tiers";
+pub(super) const KEYS: &str = "/v1/admin/keys";
+pub(super) const KEY: &str = "/v1/admin/keys/{name}";
+pub(super) const KEY_ROTATE: &str = "/v1/admin/keys/{name}/rotate";
+pub(super) const AUDIT: &str = "/v1/admin/audit";
 // VecStore's addresses.
+pub(super) const VS_TENANTS: &str = "/admin/namespaces";
+pub(super) const VS_TENANT: &str = "/admin/namespaces/{ns}";
+pub(super) const VS_TENANT_QUOTAS: &str = "/admin/namespaces/{ns}/quotas";
+pub(super) const VS_TENANT_STATUS: &str = "/admin/namespaces/{ns}/status";
+pub(super) const VS_TENANT_STATS: &str = "/admin/namespaces/{ns}/stats";
+pub(super) const VS_TOTALS: &str = "/admin/stats";
 pub(super) const VS_UPSERT: &str = "/v1/upsert";
 pub(super) const VS_BATCH_UPSERT: &str = "/v1/batch-upsert";
 pub(super) const VS_BATCH: &str = "/v1/batch-execute";
@@ -60,66 +78,3 @@ pub(super) const VS_RESTORE: &str = "/v1/restore/{id}";
 pub(super) const VS_COMPACT: &str = "/v1/compact";
 pub(super) const VS_STATS: &str = "/v1/stats";
 pub(super) const VS_STREAM: &str = "/ws/query-stream";
-
-/// All patterns that have a handler.
-pub(super) const SERVED: [&str; 59] = [
-    LIVEZ,
-    READY,
-    READYZ,
-    HEALTH,
-    METRICS,
-    OPENAPI,
-    NAMESPACES,
-    NAMESPACE,
-    QUERY,
-    EXPLAIN,
-    RECALL,
-    SCHEMA,
-    METADATA_V1,
-    METADATA_V2,
-    WARM,
-    WARM_CACHE,
-    PURGE_CACHE,
-    FLUSH,
-    COMPACT,
-    OPERATION,
-    COMPACTION,
-    STATS,
-    EXPORT,
-    EXPORT_PAGES,
-    BULK,
-    UNDELETE,
-    DOCUMENT,
-    SOFT_DELETE,
-    RESTORE,
-    TTL,
-    BATCH,
-    EXPIRE,
-    ESTIMATE,
-    STREAM,
-    ASYNC,
-    SNAPSHOTS,
-    SNAPSHOT,
-    SNAPSHOT_RESTORE,
-    BACKUPS,
-    BACKUP,
-    BACKUP_RESTORE,
-    BACKUP_VERIFY,
-    MERGE,
-    UNDO,
-    VERSIONS,
-    VS_UPSERT,
-    VS_BATCH_UPSERT,
-    VS_BATCH,
-    VS_QUERY,
-    VS_QUERY_SHORT,
-    VS_ESTIMATE,
-    VS_EXPLAIN,
-    VS_HYBRID,
-    VS_DELETE,
-    VS_SOFT_DELETE,
-    VS_RESTORE,
-    VS_COMPACT,
-    VS_STATS,
-    VS_STREAM,
-];

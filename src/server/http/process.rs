@@ -2,13 +2,15 @@
 
 use axum::Json;
 use axum::extract::State;
-use axum::http::{StatusCode, header};
+use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use serde::Serialize;
 
 use super::AppState;
+use super::authorize::bearer;
 use super::dto::status::Status;
 use super::error::Problem;
+use super::permission::Action;
 use crate::error::Error;
 use crate::telemetry::metrics::usage;
 
@@ -45,7 +47,7 @@ pub(super) struct HealthReply<'a> {
     tail: TailHealth,
     /// Number of commits whose outcome could not be determined.
     unknown_outcomes: u64,
-    /// Namespaces that cannot be read.
+    /// Namespaces that cannot be read, among those of the request's key.
     unreadable_namespaces: Vec<UnreadableNamespace<'a>>,
     /// The version of the server.
     version: &'static str,
@@ -88,7 +90,7 @@ struct UnreadableNamespace<'a> {
 }
 
 /// Diagnostics; 503 if the store is failing or rejects writes. Also reports `degraded` if a namespace is unreadable.
-pub(super) async fn health(State(state): State<AppState>) -> Response {
+pub(super) async fn health(State(state): State<AppState>, headers: HeaderMap) -> Response {
     let health = state.engine.health().await;
     let (status, word) = match (health.store_ok, &health.store_write_error) {
         // Other namespaces are still served, and a restart would not help.
@@ -96,7 +98,20 @@ pub(super) async fn health(State(state): State<AppState>) -> Response {
         (true, None) => (StatusCode::OK, "OK"),
         _ => (StatusCode::SERVICE_UNAVAILABLE, "degraded"),
     };
-    let unreadable = health.unreadable_namespaces.iter();
+    // The route needs no key, so it names only the namespaces that the caller's key may inspect.
+    let principal = match health.unreadable_namespaces.is_empty() {
+        true => None,
+        false => state.tenancy.auth.authenticate(bearer(&headers)).await.ok(),
+    };
+    let may_inspect = |name| {
+        principal
+            .as_ref()
+            .is_some_and(|principal| Action::Inspect.check(principal, Some(name)).is_ok())
+    };
+    let unreadable = health
+        .unreadable_namespaces
+        .iter()
+        .filter(|(name, _)| may_inspect(name));
     let unreadable = unreadable.map(|(name, object)| UnreadableNamespace {
         namespace: name.as_str(),
         object,

@@ -1,24 +1,39 @@
 //! The listener: accepts connections, serves each in a task and drains them on shutdown.
 
 use std::io;
+use std::sync::Arc;
 
 use axum::Router;
 use axum::body::Body;
-use axum::http::Request;
+use axum::http::{HeaderMap, Request, header};
+use futures::TryFutureExt;
 use hyper::rt::Executor;
 use hyper_util::rt::TokioIo;
 use hyper_util::server::conn::auto::Builder;
-use hyper_util::server::graceful::GracefulShutdown;
-use hyper_util::service::TowerToHyperService;
+use hyper_util::server::graceful::{GracefulShutdown, Watcher};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Handle;
+use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
+use tokio_rustls::TlsAcceptor;
 use tower::ServiceExt;
 
+use super::Tls;
+use super::authorize::HEADER_BYTES_MAX;
+use super::connection::{Activity, Socket, Transport};
+use super::error::Problem;
 use super::region::without_region;
-use crate::runtime::EventLoops;
-use crate::runtime::clock::sleep_ms;
+use crate::config::ServerSettings;
+use crate::error::{Code, Error, ErrorKind};
+use crate::runtime::clock::{sleep_ms, within_ms};
 use crate::runtime::in_place::RepollFuture;
+use crate::runtime::{EventLoops, Shutdown};
+
+/// Connections above the limit that are told so at the same time, and the time that each gets. Others are just closed.
+const REFUSALS_MAX: usize = 64;
+const REFUSAL_MS: u64 = 2_000;
+/// The first byte of a TLS handshake.
+const HANDSHAKE: u8 = 0x16;
 
 /// Backoff after `accept` runs out of file descriptors or memory.
 const EXHAUSTED_MS: u64 = 1_000;
@@ -38,48 +53,188 @@ where
     }
 }
 
+/// A socket and the rules for its connections.
+#[derive(Debug)]
+pub struct Listener {
+    socket: TcpListener,
+    tls: Option<Tls>,
+    max_connections: usize,
+    idle_timeout_ms: u64,
+}
+
+impl Listener {
+    /// Creates a listener; with `tls`, for HTTPS only.
+    pub fn new(socket: TcpListener, settings: &ServerSettings, tls: Option<Tls>) -> Self {
+        Self {
+            socket,
+            tls,
+            max_connections: settings.max_connections.min(Semaphore::MAX_PERMITS),
+            idle_timeout_ms: settings.idle_timeout_ms,
+        }
+    }
+}
+
+impl From<TcpListener> for Listener {
+    fn from(socket: TcpListener) -> Self {
+        Self::new(socket, &ServerSettings::default(), None)
+    }
+}
+
 /// Serves `router` over HTTP/1 and HTTP/2, running connections on `loops`. After `stop`, stops accepting and waits for in-flight
 /// requests.
 ///
 /// Cancelling it closes all connections immediately.
 pub async fn serve(
-    listener: TcpListener,
+    listener: impl Into<Listener>,
     router: Router,
     loops: &EventLoops,
     stop: impl Future<Output = ()>,
 ) {
-    let service = router.map_request(|request: Request<_>| without_region(request.map(Body::new)));
-    let builder = Builder::new(Streams(Handle::current()));
-    let graceful = GracefulShutdown::new();
+    let Listener {
+        socket,
+        tls,
+        max_connections,
+        idle_timeout_ms,
+    } = listener.into();
+    let mut builder = Builder::new(Streams(Handle::current()));
+    // Above the limit of `authorize`, whose response names the cause.
+    builder
+        .http2()
+        .max_header_list_size(2 * HEADER_BYTES_MAX as u32);
+    let (open, refusals) = (
+        Arc::new(Semaphore::new(max_connections)),
+        Arc::new(Semaphore::new(REFUSALS_MAX)),
+    );
+    let message = format!(
+        "the server is at its limit of {max_connections} connections (`server.max_connections`)"
+    );
+    let full = refusal(
+        Error::new(ErrorKind::Unavailable, Code::TooManyConnections, message)
+            .with_retry_after_ms(1_000),
+    );
+    let (graceful, stopping) = (GracefulShutdown::new(), Shutdown::new());
     let mut connections = JoinSet::new();
-    let mut stop = std::pin::pin!(stop);
-    loop {
-        let stream = tokio::select! {
-            stream = accept(&listener) => stream,
-            () = &mut stop => break,
-        };
-        while connections.try_join_next().is_some() {}
-        // Deregister the socket from this event loop to move it to another.
-        let Ok(stream) = stream.into_std() else {
-            continue;
-        };
-        let service = TowerToHyperService::new(service.clone());
-        let (builder, watcher, assigned) = (builder.clone(), graceful.watcher(), loops.assign());
-        let runtime = assigned.runtime.clone();
-        let connection = RepollFuture::new(async move {
-            let _assigned = assigned;
-            let Ok(stream) = TcpStream::from_std(stream) else {
-                return;
+    let accepting = async {
+        loop {
+            let stream = accept(&socket).await;
+            while connections.try_join_next().is_some() {}
+            let admitted = Arc::clone(&open)
+                .try_acquire_owned()
+                .map(|permit| (permit, &router, u64::MAX));
+            let admitted = admitted.or_else(|_| {
+                Arc::clone(&refusals)
+                    .try_acquire_owned()
+                    .map(|permit| (permit, &full, REFUSAL_MS))
+            });
+            // Deregister the socket from this event loop to move it to another.
+            let (Ok((permit, router, lifetime_ms)), Ok(stream)) = (admitted, stream.into_std())
+            else {
+                continue;
             };
-            let connection = builder.serve_connection_with_upgrades(TokioIo::new(stream), service);
-            if let Err(error) = watcher.watch(connection.into_owned()).await {
-                tracing::trace!(error = error.to_string(), "connection failed");
-            }
-        });
-        connections.spawn_on(connection, &runtime);
+            let connection = Connection {
+                router: router.clone(),
+                builder: builder.clone(),
+                tls: tls.as_ref().map(Tls::acceptor),
+                watcher: graceful.watcher(),
+                stopping: stopping.clone(),
+            };
+            let assigned = loops.assign();
+            let runtime = assigned.runtime.clone();
+            let task = RepollFuture::new(async move {
+                let _assigned = assigned;
+                let (Ok(stream), activity) =
+                    (TcpStream::from_std(stream), Arc::<Activity>::default())
+                else {
+                    return;
+                };
+                let served = connection.serve(Socket {
+                    stream,
+                    activity: Arc::clone(&activity),
+                    _permit: permit,
+                });
+                tokio::select! {
+                    biased;
+                    ended = within_ms(lifetime_ms, served) => if let Some(Err(error)) = ended {
+                        tracing::trace!(error = error.to_string(), "connection failed");
+                    },
+                    () = activity.stalled(idle_timeout_ms) => {}
+                }
+            });
+            connections.spawn_on(task, &runtime);
+        }
+    };
+    let reloading = async {
+        match &tls {
+            Some(tls) => tls.follow().await,
+            None => std::future::pending().await,
+        }
+    };
+    tokio::select! {
+        () = accepting => {}
+        () = reloading => {}
+        () = stop => {}
     }
-    drop(listener);
+    drop(socket);
+    stopping.trigger();
     graceful.shutdown().await;
+}
+
+/// The means to serve one connection.
+struct Connection {
+    router: Router,
+    builder: Builder<Streams>,
+    tls: Option<TlsAcceptor>,
+    watcher: Watcher,
+    stopping: Shutdown,
+}
+
+impl Connection {
+    async fn serve(self, socket: Socket) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+        let activity = Arc::clone(&socket.activity);
+        let (transport, router) = match self.tls {
+            None => (Box::new(socket) as Box<dyn Transport>, self.router),
+            Some(tls) => tokio::select! {
+                opened = Box::pin(handshake(tls, socket, self.router)) => opened?,
+                () = self.stopping.triggered() => return Ok(()),
+            },
+        };
+        let service = hyper::service::service_fn(move |request: Request<_>| {
+            let running = activity.begin_request();
+            router
+                .clone()
+                .oneshot(without_region(request.map(Body::new)))
+                .inspect_ok(move |_| drop(running))
+        });
+        let connection = self
+            .builder
+            .serve_connection_with_upgrades(TokioIo::new(transport), service);
+        self.watcher.watch(connection.into_owned()).await
+    }
+}
+
+/// Opens TLS. A client that speaks plain HTTP gets a router that only says so.
+async fn handshake(
+    tls: TlsAcceptor,
+    socket: Socket,
+    router: Router,
+) -> io::Result<(Box<dyn Transport>, Router)> {
+    let mut first = [0];
+    socket.stream.peek(&mut first).await?;
+    Ok(match first {
+        [HANDSHAKE] => (Box::new(tls.accept(socket).await?), router),
+        _ => (
+            Box::new(socket),
+            refusal(Error::invalid(
+                "this port needs TLS: expected https://, found http://",
+            )),
+        ),
+    })
+}
+
+/// A router that answers one request with `error`, and closes the connection.
+fn refusal(error: Error) -> Router {
+    let (problem, close) = (Problem::from(error), [(header::CONNECTION, "close")]);
+    Router::new().fallback(move || async move { (close, problem.render("", HeaderMap::new())) })
 }
 
 /// Accepts the next connection. Cancel safe: no accepted connection is lost.
@@ -120,8 +275,6 @@ mod tests {
     use tokio::sync::Semaphore;
 
     use super::*;
-    use crate::runtime::Shutdown;
-    use crate::runtime::clock::within_ms;
 
     #[tokio::test]
     async fn stop_answers_open_requests_ends_idle_connections_and_accepts_no_more() {

@@ -1,10 +1,8 @@
 //! Streamed queries: server-sent events, and WebSockets that answer one query after another.
 
-use std::sync::Arc;
-
+use axum::extract::FromRequestParts;
 use axum::extract::ws::rejection::WebSocketUpgradeRejection;
 use axum::extract::ws::{CloseFrame, Message, Utf8Bytes, WebSocket, WebSocketUpgrade, close_code};
-use axum::extract::{FromRequestParts, State};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -12,15 +10,17 @@ use futures::SinkExt;
 
 use super::AppState;
 use super::body::{IDLE_MS, Payload, charge_response};
+use super::caller::Caller;
 use super::dto::query::{QueryBody, parse_query};
 use super::dto::status::ErrorReply;
 use super::dto::stream::{Delimiters, Messages, encode_stream};
 use super::error::Problem;
 use super::extract::{Namespace, StartTime};
+use super::permission::Action;
+use super::tenant::Tenant;
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::query::reply::QueryResponse;
 use crate::runtime::clock::within_ms;
-use crate::types::NamespaceName;
 
 const EVENT_STREAM: &str = "text/event-stream";
 pub(super) const EVENT_HEADERS: [(header::HeaderName, &str); 2] = [
@@ -64,21 +64,19 @@ fn wants_events(headers: &HeaderMap) -> bool {
         .is_some_and(|first| first.eq_ignore_ascii_case(EVENT_STREAM))
 }
 
-/// Runs a parsed query. Errors and cancel safety: as `Engine::query`.
-pub(super) async fn run_query(
-    state: &AppState,
-    name: &NamespaceName,
-    body: &QueryBody,
-) -> Result<QueryResponse> {
+/// Runs a parsed query. Errors and cancel safety: as `Tenant::query`.
+pub(super) async fn run_query(tenant: &Tenant, body: &mut QueryBody) -> Result<QueryResponse> {
     if body.follows {
         return Err(Error::invalid(format!(
             "`follow` needs `Accept: {EVENT_STREAM}`; otherwise repeat the query with `next_since`"
         )));
     }
     if body.disable_cache {
-        Box::pin(state.engine.evict(name)).await?;
+        let allowed = tenant.caller().allow(Action::Inspect, tenant.name());
+        allowed.map_err(|error| error.within("`disable_cache`"))?;
+        Box::pin(tenant.state().engine.evict(tenant.name())).await?;
     }
-    state.engine.query(name, &body.asked).await
+    tenant.query(&mut body.asked).await
 }
 
 /// Builds the response for messages framed as events.
@@ -87,20 +85,17 @@ pub(super) fn events(state: &AppState, messages: Messages) -> Result<Response> {
 }
 
 /// `GET /v1/namespaces/{ns}/query/stream`.
-pub(super) async fn socket(
-    State(state): State<AppState>,
-    Namespace(name): Namespace,
-    upgrade: Upgrade,
-) -> Response {
-    upgrade.serve(state, move |state, started, sent| {
+pub(super) async fn socket(Namespace(name): Namespace, upgrade: Upgrade) -> Response {
+    upgrade.serve(move |caller, started, sent| {
         let name = name.clone();
         async move {
-            let (body, _reservation) = sent.parse(&state, parse_query).await?;
-            let answers = run_query(&state, &name, &body).await?;
+            let (state, tenant) = (caller.state(), caller.admit(name)?);
+            let (mut body, _reservation) = sent.parse(state, parse_query).await?;
+            let answers = run_query(&tenant, &mut body).await?;
             encode_stream(
                 &answers,
                 body.form,
-                started.elapsed_ms(&state),
+                started.elapsed_ms(state),
                 Delimiters::NONE,
             )
         }
@@ -108,14 +103,14 @@ pub(super) async fn socket(
 }
 
 /// A request to open a WebSocket.
-pub(super) struct Upgrade(WebSocketUpgrade);
+pub(super) struct Upgrade(WebSocketUpgrade, Caller);
 
 impl FromRequestParts<AppState> for Upgrade {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, state: &AppState) -> Result<Self, Problem> {
         // Browsers let any page read from a WebSocket, unlike from other responses. A key is proof enough, as none adds one.
-        if state.keyring.is_open() && is_cross_origin(&parts.headers) {
+        if state.tenancy.auth.is_open() && is_cross_origin(&parts.headers) {
             let message = "a server without API keys accepts WebSockets only from its own pages: `Origin` differs from `Host`";
             return Err(Error::new(ErrorKind::PermissionDenied, Code::CrossOrigin, message).into());
         }
@@ -133,6 +128,7 @@ impl FromRequestParts<AppState> for Upgrade {
                 .max_message_size(MESSAGE_BYTES_MAX)
                 .max_frame_size(MESSAGE_BYTES_MAX)
                 .read_buffer_size(8 << 10),
+            Caller::from_request_parts(parts, state).await?,
         ))
     }
 }
@@ -153,14 +149,16 @@ fn is_cross_origin(headers: &HeaderMap) -> bool {
 }
 
 impl Upgrade {
-    /// Accepts the WebSocket, and replies to each message with those of `answer`, or with an error.
-    pub(super) fn serve<A, F>(self, state: AppState, answer: A) -> Response
+    /// Accepts the WebSocket, and replies to each message with those of `answer`, or with an error. Each message is
+    /// authenticated anew.
+    pub(super) fn serve<A, F>(self, answer: A) -> Response
     where
-        A: Fn(AppState, StartTime, Payload) -> F + Send + Sync + 'static,
+        A: Fn(Caller, StartTime, Payload) -> F + Send + Sync + 'static,
         F: Future<Output = Result<Messages>> + Send,
     {
-        self.0.on_upgrade(move |mut socket| async move {
-            let (code, reason) = converse(&mut socket, &state, &answer).await;
+        let Self(upgrade, caller) = self;
+        upgrade.on_upgrade(move |mut socket| async move {
+            let (code, reason) = converse(&mut socket, &caller, &answer).await;
             let close = Message::Close(Some(CloseFrame {
                 code,
                 reason: reason.into(),
@@ -177,12 +175,13 @@ impl Upgrade {
 /// Answers messages until the connection is to be closed; returns the code and reason.
 async fn converse<F>(
     socket: &mut WebSocket,
-    state: &AppState,
-    answer: &(impl Fn(AppState, StartTime, Payload) -> F + Sync),
+    caller: &Caller,
+    answer: &(impl Fn(Caller, StartTime, Payload) -> F + Sync),
 ) -> (u16, &'static str)
 where
     F: Future<Output = Result<Messages>> + Send,
 {
+    let state = caller.state();
     loop {
         let received = tokio::select! {
             biased;
@@ -206,8 +205,12 @@ where
             state.settings.request_timeout_ms,
         );
         let reply = async {
-            let messages =
-                answer(Arc::clone(state), started, Payload::of(state, bytes).await?).await?;
+            let messages = answer(
+                caller.renew().await?,
+                started,
+                Payload::of(state, bytes).await?,
+            )
+            .await?;
             Ok((charge_response(state, messages.bytes)?, messages.ranges))
         };
         let timed_out = || {
@@ -216,8 +219,11 @@ where
                     .with_retry_after_ms(1_000),
             )
         };
-        let texts: Vec<Utf8Bytes> = match within_ms(limit_ms, reply).await.unwrap_or_else(timed_out)
-        {
+        let reply = within_ms(limit_ms, reply).await.unwrap_or_else(timed_out);
+        let is_revoked = reply
+            .as_ref()
+            .is_err_and(|error| error.kind() == ErrorKind::Unauthenticated);
+        let texts: Vec<Utf8Bytes> = match reply {
             Ok((bytes, ranges)) => ranges
                 .into_iter()
                 .filter_map(|range| bytes.slice(range).try_into().ok())
@@ -232,6 +238,9 @@ where
         };
         if !matches!(within_ms(limit_ms.max(IDLE_MS), send).await, Some(Ok(()))) {
             return (close_code::POLICY, "the response was not read");
+        }
+        if is_revoked {
+            return (close_code::POLICY, "the API key is no longer valid");
         }
     }
 }

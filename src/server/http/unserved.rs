@@ -7,12 +7,11 @@ use super::error::Problem;
 use crate::error::{Code, Error, ErrorKind};
 
 /// Paths reserved for a later version, from turbopuffer's API and Elacsym's own.
-pub(super) const PATHS: [&str; 5] = [
+pub(super) const PATHS: [&str; 4] = [
     "/v1/namespaces/{ns}/query",
     "/v1/namespaces/{ns}/vectors",
-    "/v1/admin/{*rest}",
-    "/v1/limits",
-    "/admin/{*rest}",
+    "/v1/admin/replication",
+    "/v1/admin/replication/replicas",
 ];
 
 /// 501, naming the feature by its path.

@@ -1,25 +1,28 @@
 //! VecStore's addresses: its field names and sentences over the same engine calls. A missing namespace reads as an empty one.
 
 use axum::Json;
-use axum::extract::{FromRequestParts, Path, Query, State};
+use axum::extract::{FromRequestParts, Query, State};
 use axum::http::request::Parts;
 use axum::response::Response;
 use serde_json::{Value, json};
 
 use super::AppState;
 use super::body::{Payload, charge_response};
+use super::caller::Caller;
 use super::data_plane::json_bytes;
 use super::dto::documents::{BatchReply, labels, record_error, write_of};
 use super::dto::estimate::EstimateReply;
 use super::dto::reply::encode;
 use super::dto::vecstore::{self as dto, VECTOR, VecStoreResults};
 use super::error::Problem;
-use super::extract::StartTime;
+use super::extract::{PathName, StartTime};
 use super::stream::Upgrade;
+use super::tenant::Tenant;
 use super::writer::Writer;
 use crate::error::{Code, Error, Result};
 use crate::query::reply::QueryResponse;
 use crate::query::request::QueryRequest;
+use crate::tenancy::existing;
 use crate::types::NamespaceName;
 use crate::types::document::{Document, RawValue, WriteOutcome};
 use crate::types::operation::{DocumentOperation, OperationFailure, OperationKind};
@@ -28,14 +31,21 @@ const DEFAULT_NAMESPACE: &str = "default";
 
 type Answer<T = Json<Value>> = Result<T, Problem>;
 
-/// The namespace of a request whose body names none.
+/// The caller, and the namespace of a request whose body names none.
 #[derive(Clone)]
-pub(super) struct Fallback(NamespaceName);
+pub(super) struct Target(Caller, NamespaceName);
 
-impl FromRequestParts<AppState> for Fallback {
+impl Target {
+    /// Admits the request to the namespace of its body, if there is one.
+    fn admit(self, name: Option<NamespaceName>) -> Result<Tenant> {
+        self.0.admit(name.unwrap_or(self.1))
+    }
+}
+
+impl FromRequestParts<AppState> for Target {
     type Rejection = Problem;
 
-    async fn from_request_parts(parts: &mut Parts, _: &AppState) -> Answer<Self> {
+    async fn from_request_parts(parts: &mut Parts, state: &AppState) -> Answer<Self> {
         let query = Query::<Vec<(String, String)>>::try_from_uri(&parts.uri);
         let Query(parameters) =
             query.map_err(|error| Error::invalid("invalid query string").with_source(error))?;
@@ -43,30 +53,10 @@ impl FromRequestParts<AppState> for Fallback {
             .iter()
             .find(|(name, _)| name == "namespace")
             .map_or(DEFAULT_NAMESPACE, |(_, value)| value);
-        Ok(Self(NamespaceName::parse(name)?))
-    }
-}
-
-/// The record id of a path.
-pub(super) struct RecordId(String);
-
-impl FromRequestParts<AppState> for RecordId {
-    type Rejection = Problem;
-
-    async fn from_request_parts(parts: &mut Parts, state: &AppState) -> Answer<Self> {
-        let path = Path::<String>::from_request_parts(parts, state).await;
         Ok(Self(
-            path.map_err(|_| Error::invalid("invalid path: expected percent-encoded UTF-8"))?
-                .0,
+            Caller::from_request_parts(parts, state).await?,
+            NamespaceName::parse(name)?,
         ))
-    }
-}
-
-/// Turns a missing namespace into `None`.
-fn existing<T>(outcome: Result<T>) -> Result<Option<T>> {
-    match outcome {
-        Err(error) if error.code() == Code::NamespaceNotFound => Ok(None),
-        outcome => outcome.map(Some),
     }
 }
 
@@ -81,14 +71,10 @@ fn all_missing(n_operations: usize) -> WriteOutcome {
 }
 
 /// `POST /v1/upsert`.
-pub(super) async fn upsert(
-    mut writer: Writer,
-    Fallback(fallback): Fallback,
-    sent: Payload,
-) -> Answer {
+pub(super) async fn upsert(mut writer: Writer, target: Target, sent: Payload) -> Answer {
     let (batch, name) = writer.parse(sent, dto::parse_upsert).await?;
     match writer
-        .commit(&name.unwrap_or(fallback), batch)
+        .commit(&target.admit(name)?, batch)
         .await?
         .failures
         .pop()
@@ -99,15 +85,10 @@ pub(super) async fn upsert(
 }
 
 /// `POST /v1/batch-upsert`. As in VecStore, `inserted` includes replaced records.
-pub(super) async fn batch_upsert(
-    mut writer: Writer,
-    Fallback(fallback): Fallback,
-    sent: Payload,
-) -> Answer {
+pub(super) async fn batch_upsert(mut writer: Writer, target: Target, sent: Payload) -> Answer {
     let (batch, name) = writer.parse(sent, dto::parse_records).await?;
     let labels = labels(&batch);
-    let outcome =
-        existing(writer.commit(&name.unwrap_or(fallback), batch).await)?.unwrap_or_default();
+    let outcome = existing(writer.commit(&target.admit(name)?, batch).await)?.unwrap_or_default();
     let errors = outcome.failures.into_iter().filter_map(|(index, failure)| {
         let (kind, id) = labels.get(index)?;
         Some(format!("{id}: {}", failure.into_error(*kind, id).message()))
@@ -121,12 +102,12 @@ pub(super) async fn batch_upsert(
 pub(super) async fn batch_execute(
     mut writer: Writer,
     started: StartTime,
-    Fallback(fallback): Fallback,
+    target: Target,
     sent: Payload,
 ) -> Answer<Json<BatchReply>> {
     let (batch, name) = writer.parse(sent, dto::parse_operations).await?;
     let labels = labels(&batch);
-    let outcome = existing(writer.commit(&name.unwrap_or(fallback), batch).await)?
+    let outcome = existing(writer.commit(&target.admit(name)?, batch).await)?
         .unwrap_or_else(|| all_missing(labels.len()));
     Ok(Json(BatchReply::new(
         &labels,
@@ -136,33 +117,21 @@ pub(super) async fn batch_execute(
 }
 
 /// `DELETE /v1/delete/{id}` and `DELETE /v1/vectors/{id}`.
-pub(super) async fn delete(
-    writer: Writer,
-    fallback: Fallback,
-    id: RecordId,
-    sent: Payload,
-) -> Answer {
-    apply(
-        (OperationKind::Delete, "deleted"),
-        writer,
-        fallback,
-        id,
-        sent,
-    )
-    .await
+pub(super) async fn delete(writer: Writer, target: Target, id: PathName, sent: Payload) -> Answer {
+    apply((OperationKind::Delete, "deleted"), writer, target, id, sent).await
 }
 
 /// `POST /v1/soft-delete/{id}`.
 pub(super) async fn soft_delete(
     writer: Writer,
-    fallback: Fallback,
-    id: RecordId,
+    target: Target,
+    id: PathName,
     sent: Payload,
 ) -> Answer {
     apply(
         (OperationKind::SoftDelete, "marked_deleted"),
         writer,
-        fallback,
+        target,
         id,
         sent,
     )
@@ -170,16 +139,11 @@ pub(super) async fn soft_delete(
 }
 
 /// `POST /v1/restore/{id}`.
-pub(super) async fn restore(
-    writer: Writer,
-    fallback: Fallback,
-    id: RecordId,
-    sent: Payload,
-) -> Answer {
+pub(super) async fn restore(writer: Writer, target: Target, id: PathName, sent: Payload) -> Answer {
     apply(
         (OperationKind::Restore, "restored"),
         writer,
-        fallback,
+        target,
         id,
         sent,
     )
@@ -190,21 +154,21 @@ pub(super) async fn restore(
 async fn apply(
     (kind, field): (OperationKind, &str),
     mut writer: Writer,
-    Fallback(fallback): Fallback,
-    RecordId(id): RecordId,
+    target: Target,
+    PathName(id): PathName,
     sent: Payload,
 ) -> Answer {
-    let name = writer
-        .parse(sent, dto::parse_namespace)
-        .await?
-        .unwrap_or(fallback);
+    let tenant = target.admit(writer.parse(sent, dto::parse_namespace).await?)?;
     let document = Document {
         id: RawValue::id_of_text(&id),
         attributes: Vec::new(),
     };
     let outcome = existing(
         writer
-            .commit(&name, write_of(vec![DocumentOperation { kind, document }]))
+            .commit(
+                &tenant,
+                write_of(vec![DocumentOperation { kind, document }]),
+            )
             .await,
     )?;
     match outcome.unwrap_or_else(|| all_missing(1)).failures.pop() {
@@ -216,17 +180,14 @@ async fn apply(
 /// `POST /v1/compact`.
 pub(super) async fn compact(
     State(state): State<AppState>,
-    Fallback(fallback): Fallback,
+    target: Target,
     sent: Payload,
 ) -> Answer {
-    let name = sent
-        .parse(&state, dto::parse_namespace)
-        .await?
-        .0
-        .unwrap_or(fallback);
-    let before = stored_bytes(&state, &name).await?;
-    let report = existing(state.engine.compact(&name, false).await)?;
-    let freed_bytes = before.saturating_sub(stored_bytes(&state, &name).await?);
+    let tenant = target.admit(sent.parse(&state, dto::parse_namespace).await?.0)?;
+    let name = tenant.name();
+    let before = stored_bytes(&state, name).await?;
+    let report = existing(state.engine.compact(name, false).await)?;
+    let freed_bytes = before.saturating_sub(stored_bytes(&state, name).await?);
     Ok(Json(
         json!({"removed_count": report.map_or(0, |report| report.purged_rows), "freed_bytes": freed_bytes}),
     ))
@@ -237,8 +198,8 @@ async fn stored_bytes(state: &AppState, name: &NamespaceName) -> Result<u64> {
 }
 
 /// `GET /v1/stats`.
-pub(super) async fn stats(State(state): State<AppState>, Fallback(name): Fallback) -> Answer {
-    let stats = existing(state.engine.stats(&name).await)?;
+pub(super) async fn stats(State(state): State<AppState>, target: Target) -> Answer {
+    let stats = existing(state.engine.stats(target.admit(None)?.name()).await)?;
     let (active, deleted) = stats
         .as_ref()
         .map_or((0, 0), |stats| (stats.rows, stats.soft_deleted_rows));
@@ -260,23 +221,29 @@ enum Mode {
     Hybrid,
 }
 
-async fn run(
-    state: &AppState,
-    Fallback(fallback): Fallback,
-    sent: Payload,
-    mode: Mode,
-) -> Result<QueryResponse> {
+async fn run(state: &AppState, target: Target, sent: Payload, mode: Mode) -> Result<QueryResponse> {
     let ((request, name), _reservation) = sent
         .parse(state, move |body, meter| {
             dto::parse_query(body, meter, mode == Mode::Hybrid)
         })
         .await?;
-    let request = QueryRequest {
+    let mut request = QueryRequest {
         explain_rows: mode == Mode::Explanations,
         ..request
     };
-    let name = name.unwrap_or(fallback);
-    let response = existing(state.engine.query(&name, &request).await)?.unwrap_or_default();
+    let tenant = target.admit(name)?;
+    let name = tenant.name();
+    let response = match existing(tenant.query(&mut request).await) {
+        // A namespace from the admin API has no vector attribute until its first write.
+        Err(error)
+            if error.code() == Code::InvalidRequest
+                && tenant.describe().await?.schema.id_kind.is_none() =>
+        {
+            None
+        }
+        response => response?,
+    };
+    let response = response.unwrap_or_default();
     let weighs_text = request
         .fuse
         .is_some_and(|fuse| fuse.weights.last() != Some(&0.0));
@@ -298,11 +265,11 @@ async fn run(
 async fn respond(
     state: AppState,
     started: StartTime,
-    fallback: Fallback,
+    target: Target,
     sent: Payload,
     mode: Mode,
 ) -> Answer<Response> {
-    let response = run(&state, fallback, sent, mode).await?;
+    let response = run(&state, target, sent, mode).await?;
     let bytes = encode(&VecStoreResults::new(&response, started.elapsed_ms(&state)))?;
     Ok(json_bytes(charge_response(&state, bytes)?))
 }
@@ -311,36 +278,36 @@ async fn respond(
 pub(super) async fn query(
     State(state): State<AppState>,
     started: StartTime,
-    fallback: Fallback,
+    target: Target,
     sent: Payload,
 ) -> Answer<Response> {
-    respond(state, started, fallback, sent, Mode::Plain).await
+    respond(state, started, target, sent, Mode::Plain).await
 }
 
 /// `POST /v1/query-explain`.
 pub(super) async fn explain(
     State(state): State<AppState>,
     started: StartTime,
-    fallback: Fallback,
+    target: Target,
     sent: Payload,
 ) -> Answer<Response> {
-    respond(state, started, fallback, sent, Mode::Explanations).await
+    respond(state, started, target, sent, Mode::Explanations).await
 }
 
 /// `POST /v1/hybrid-query`.
 pub(super) async fn hybrid(
     State(state): State<AppState>,
     started: StartTime,
-    fallback: Fallback,
+    target: Target,
     sent: Payload,
 ) -> Answer<Response> {
-    respond(state, started, fallback, sent, Mode::Hybrid).await
+    respond(state, started, target, sent, Mode::Hybrid).await
 }
 
 /// `POST /v1/query-estimate`.
 pub(super) async fn estimate(
     State(state): State<AppState>,
-    Fallback(fallback): Fallback,
+    target: Target,
     sent: Payload,
 ) -> Answer<Json<EstimateReply>> {
     let estimate = async {
@@ -350,7 +317,7 @@ pub(super) async fn estimate(
         Ok(existing(
             state
                 .engine
-                .estimate(&name.unwrap_or(fallback), &request)
+                .estimate(target.admit(name)?.name(), &request)
                 .await,
         )?
         .unwrap_or_default())
@@ -359,15 +326,14 @@ pub(super) async fn estimate(
 }
 
 /// `GET /ws/query-stream`.
-pub(super) async fn socket(
-    State(state): State<AppState>,
-    fallback: Fallback,
-    upgrade: Upgrade,
-) -> Response {
-    upgrade.serve(state, move |state, started, sent| {
-        let fallback = fallback.clone();
+pub(super) async fn socket(Target(_, name): Target, upgrade: Upgrade) -> Response {
+    upgrade.serve(move |caller, started, sent| {
+        let (state, target) = (
+            AppState::clone(caller.state()),
+            Target(caller, name.clone()),
+        );
         async move {
-            let response = run(&state, fallback, sent, Mode::Plain).await?;
+            let response = run(&state, target, sent, Mode::Plain).await?;
             VecStoreResults::new(&response, started.elapsed_ms(&state)).into_messages()
         }
     })

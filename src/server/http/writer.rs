@@ -1,4 +1,4 @@
-//! The context that every route for operations shares: the caller, the idempotency key and the start time.
+//! The context that every route for operations shares: the idempotency key and the start time.
 
 use std::sync::Arc;
 
@@ -9,18 +9,17 @@ use super::AppState;
 use super::body::{Payload, Reservation};
 use super::dto::documents::{BatchReply, labels};
 use super::error::Problem;
-use super::extract::{Author, StartTime, half_digest, idempotency_key, idempotency_text};
+use super::extract::{StartTime, half_digest, idempotency_key, idempotency_text};
+use super::tenant::Tenant;
 use crate::engine::IdempotencyKey;
 use crate::error::Result;
 use crate::runtime::Meter;
-use crate::types::NamespaceName;
 use crate::types::document::{WriteBatch, WriteOutcome};
 
 /// An extractor that parses and commits one write.
 pub(super) struct Writer {
     pub(super) state: AppState,
     started: StartTime,
-    author: Option<Arc<str>>,
     /// Covers method and URL as well as the body: on these routes they say what is written.
     key: Option<IdempotencyKey>,
     body_bytes: usize,
@@ -31,7 +30,6 @@ impl FromRequestParts<AppState> for Writer {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, state: &AppState) -> Result<Self, Problem> {
-        let Ok(Author(author)) = Author::from_request_parts(parts, state).await;
         let key = idempotency_text(&parts.headers)?;
         Ok(Self {
             key: key.map(|text| {
@@ -39,7 +37,6 @@ impl FromRequestParts<AppState> for Writer {
             }),
             started: StartTime::from_request_parts(parts, state).await?,
             state: Arc::clone(state),
-            author,
             body_bytes: 0,
             _reservation: None,
         })
@@ -66,24 +63,24 @@ impl Writer {
         Ok(parsed)
     }
 
-    /// Commits a write. Errors: as `Engine::write`.
+    /// Commits a write. Errors: as `Tenant::write`.
     pub(super) async fn commit(
         &self,
-        name: &NamespaceName,
+        tenant: &Tenant,
         mut batch: WriteBatch,
     ) -> Result<WriteOutcome> {
-        (batch.author, batch.bytes) = (self.author.clone(), self.body_bytes);
-        self.state.engine.write(name, batch, self.key).await
+        batch.bytes = self.body_bytes;
+        tenant.write(batch, self.key).await
     }
 
     /// Commits operations and reports on each.
     pub(super) async fn commit_batch(
         &self,
-        name: &NamespaceName,
+        tenant: &Tenant,
         batch: WriteBatch,
     ) -> Result<BatchReply> {
         let labels = labels(&batch);
-        let outcome = self.commit(name, batch).await?;
+        let outcome = self.commit(tenant, batch).await?;
         Ok(BatchReply::new(
             &labels,
             outcome,

@@ -57,7 +57,7 @@ test("a body that is no JSON is a bad request", async () => {
 test("what is not served is 501 at once, and no such route is 404", async () => {
   const client = context.server.client({ maxRetries: undefined });
   const began = Date.now();
-  for (const path of ["/v1/namespaces/plain/vectors", "/v1/limits"]) {
+  for (const path of ["/v1/namespaces/plain/vectors", "/v1/admin/replication"]) {
     const error = await refused(client.get(path), sdk.InternalServerError, "not supported", path);
     assert.equal(error.status, 501, path);
     assert.equal(error.error.type, "not_supported", path);

@@ -5,8 +5,7 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::Request;
 use bytes::Bytes;
-use elacsym::access::Keyring;
-use elacsym::config::ServerSettings;
+use elacsym::config::{ServerSettings, Settings};
 use elacsym::engine::fsck::{self, Finding};
 use elacsym::engine::{Compaction, Engine, EngineOptions, World};
 use elacsym::format::path;
@@ -17,6 +16,7 @@ use elacsym::runtime::{ComputePool, ManualClock, MemoryBudget, SeededEntropy};
 use elacsym::store::Bucket;
 use elacsym::store::open::{StoreOptions, open};
 use elacsym::telemetry::Metrics;
+use elacsym::tenancy::Tenancy;
 use elacsym::types::{NamespaceId, NamespaceName, Timestamp};
 use http_body_util::BodyExt;
 use serde_json::{Value, json};
@@ -123,7 +123,7 @@ impl Server {
         let engine = Engine::new(world, options);
         let app = router(App {
             engine: engine.clone(),
-            keyring: Arc::new(Keyring::from_digests(&[]).expect("no digests")),
+            tenancy: Arc::new(Tenancy::new(&engine, &Settings::default()).expect("valid settings")),
             metrics,
             budget: MemoryBudget::new("request bodies", 64 << 20, 100),
             compute,

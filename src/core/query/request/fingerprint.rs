@@ -49,7 +49,7 @@ impl QueryRequest {
             return None;
         }
         let mut digest = Digest::default();
-        (&self.as_of, self.explain_rows).hash(&mut digest);
+        (&self.as_of, self.explain_rows, &self.policy).hash(&mut digest);
         if let Some(fuse) = &self.fuse {
             (fuse.limit, fuse.offset).hash(&mut digest);
             fuse.weights

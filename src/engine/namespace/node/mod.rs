@@ -1,7 +1,9 @@
 //! The state that all namespaces of a node share: the store, caches, permits and health.
 
 mod admission;
+mod ledger;
 mod quarantine;
+mod quotas;
 mod recall_floor;
 mod recall_sample;
 mod warm;
@@ -14,7 +16,9 @@ use futures::stream::{self, StreamExt};
 use tokio::sync::Semaphore;
 
 use self::admission::Admission;
+use self::ledger::{Ledger, LedgerLayer};
 use self::quarantine::{Quarantine, UnreadableNamespaces};
+use self::quotas::NodeQuotas;
 use self::recall_sample::RecallSample;
 use self::warm::Passes;
 use self::writable::WriteHealth;
@@ -37,6 +41,8 @@ use crate::telemetry::metrics::Metrics;
 use crate::types::{Clock, Entropy, NamespaceId, ObjectRef, Timestamp};
 use crate::wal::Wal;
 
+pub(crate) use self::ledger::Account;
+pub use self::quotas::QuotaSource;
 pub(crate) use self::recall_floor::RecallFloor;
 pub use self::warm::WarmProgress;
 
@@ -88,6 +94,8 @@ pub(crate) struct NodeState {
     pub(crate) bulk: MemoryBudget,
     /// Query permits.
     pub(crate) admission: Admission,
+    pub(crate) quotas: NodeQuotas,
+    pub(crate) ledger: Arc<Ledger>,
     /// Historical views kept for pagination.
     pub(crate) past: PastViews,
     /// The node-wide index build permit.
@@ -112,7 +120,11 @@ pub(crate) struct NodeState {
 
 impl NodeState {
     pub(crate) fn new(world: World, options: EngineOptions) -> Self {
-        let bucket = world.bucket;
+        let ledger = Arc::<Ledger>::default();
+        let bucket: Arc<dyn Bucket> = Arc::new(LedgerLayer {
+            inner: world.bucket,
+            ledger: Arc::clone(&ledger),
+        });
         let cache_metrics = world.metrics.cache.clone();
         Self {
             bucket: Arc::clone(&bucket),
@@ -135,6 +147,8 @@ impl NodeState {
             shutdown: Shutdown::new(),
             bulk: MemoryBudget::new("bulk loads", options.bulk_bytes, BULK_MEMORY_WAIT_MS),
             admission: Admission::new(&options),
+            quotas: NodeQuotas::default(),
+            ledger,
             index_builds: Semaphore::new(1),
             past: PastViews::new(options.node_tail_bytes / PAST_SHARE),
             compactions: Semaphore::new(1),

@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use self::model::SegmentModel;
 use self::trace::{Stage, Trace};
+use super::policy;
 use super::subquery::{self, BoundAsk, BoundSubquery};
 use crate::error::Result;
 use crate::lsm::state::Lifecycle;
@@ -75,7 +76,7 @@ pub(crate) fn estimate(namespace: &Namespace, request: &QueryRequest) -> Result<
     if view.state.life != Lifecycle::Live {
         return Err(not_found(&namespace.name));
     }
-    let asks = subquery::bind_all(request, &view.schema)?;
+    let asks = subquery::bind_all(request, &policy::schema_of(request, &view.schema))?;
     let is_remote = shared.bucket.kind() == StoreKind::Http;
     let replay = |is_cold| {
         Replay::of(&view, &asks, |reader| {

@@ -4,6 +4,7 @@
 //! while servers run: a missing object is rechecked against a fresh state. Read `survey.rs` first; `format::references`
 //! decides what is referenced.
 
+mod access;
 mod dropped;
 mod markers;
 mod names;
@@ -164,6 +165,7 @@ pub async fn check(
     let found = checker.names(only).await?;
     if only.is_none() {
         checker.dirty_hints().await?;
+        checker.access().await?;
     }
     checker.report_markers();
     match only {

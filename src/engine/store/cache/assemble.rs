@@ -71,6 +71,21 @@ pub(super) fn blocks_of(range: &Range<u64>) -> Range<u32> {
     first as u32..last as u32 + 1
 }
 
+/// The blocks of a read, before its ranges are copied out of them.
+#[derive(Debug)]
+pub(crate) struct Assembly {
+    pub(super) file: CachedFile,
+    pub(super) ranges: Vec<Range<u64>>,
+    pub(super) blocks: BTreeMap<u32, Bytes>,
+}
+
+impl Assembly {
+    /// Returns the ranges, in their order.
+    pub(crate) fn finish(self) -> Result<Vec<Bytes>> {
+        cut(&self.file, &self.ranges, &self.blocks)
+    }
+}
+
 /// Extracts the ranges from the blocks listed by [`wanted_blocks`].
 ///
 /// Small ranges are copied, so that a page does not keep a whole block alive.

@@ -47,6 +47,7 @@ use evict::RekeyedFiles;
 use flight::Flights;
 use memory::MemoryTier;
 
+pub(crate) use self::assemble::Assembly;
 pub use decoded::Shortcuts;
 pub use disk::{Disk, StoredPart};
 #[cfg(feature = "disk-cache")]
@@ -227,6 +228,21 @@ impl BlockCache {
     ) -> Result<Vec<Bytes>> {
         let found = self.read_blocks(file, ranges, admission).await?;
         assemble::cut(file, ranges, &found)
+    }
+
+    /// Like [`BlockCache::read`], but leaves the copying to the caller, who can move it off the event loop.
+    pub(crate) async fn read_deferred(
+        &self,
+        file: &CachedFile,
+        ranges: Vec<Range<u64>>,
+        admission: Admission,
+    ) -> Result<Assembly> {
+        let blocks = self.read_blocks(file, &ranges, admission).await?;
+        Ok(Assembly {
+            file: file.clone(),
+            ranges,
+            blocks,
+        })
     }
 
     /// Reads the whole blocks that the ranges overlap, keyed by block number, without copying.

@@ -11,7 +11,7 @@ use serde_json::{Map, Value, json};
 
 use super::client::{Client, TargetArgs, with_client};
 use super::import::SCHEMA_SUFFIX;
-use crate::error::{Error, Result};
+use crate::error::{Error, Fact, Result};
 use crate::files::table::cell_text;
 use crate::types::NamespaceName;
 use columns::ParquetFile;
@@ -78,7 +78,17 @@ async fn all(client: &Client, name: &NamespaceName, args: &ExportArgs) -> Result
     }
     let mut n_rows = 0;
     loop {
-        let mut page = client.ask("POST", &path, Some(&body)).await?;
+        let mut page = match client.ask("POST", &path, Some(&body)).await {
+            Ok(page) => page,
+            // The namespace's quota allows only smaller pages.
+            Err(error) => match error.facts() {
+                [Fact::Limit(most)] if (1..body["limit"].as_u64().unwrap_or(0)).contains(most) => {
+                    body["limit"] = json!(most);
+                    continue;
+                }
+                _ => return Err(error),
+            },
+        };
         let rows = match page["rows"].take() {
             Value::Array(rows) => rows,
             _ => Vec::new(),

@@ -17,7 +17,6 @@ use super::wire;
 use crate::error::{Error, Result};
 use crate::runtime::SystemClock;
 use crate::runtime::clock::sleep_ms;
-use crate::store;
 use crate::types::Clock;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -38,8 +37,7 @@ pub(super) struct TopArgs {
 
 /// Displays metrics until interrupted. Errors: `Unavailable` if the first scrape fails; later failures are shown on screen.
 pub(super) fn top(args: &TopArgs) -> Result<()> {
-    store::cloud::provide_tls();
-    let client = reqwest::Client::builder().timeout(TIMEOUT).build();
+    let client = args.server.http()?.timeout(TIMEOUT).build();
     let client = client
         .map_err(|error| Error::internal("cannot create an HTTP client").with_source(error))?;
     let url = args.server.url().trim_end_matches("/metrics").to_owned();

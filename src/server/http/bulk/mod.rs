@@ -23,13 +23,15 @@ use super::body::{IDLE_MS, stalled};
 use super::dto::load::{LoadReply, LoadReport};
 use super::error::Problem;
 use super::extension::Parameters;
-use super::extract::{Author, Namespace, StartTime, half_digest, idempotency_text};
+use super::extract::{StartTime, half_digest, idempotency_text};
+use super::tenant::Tenant;
 use crate::engine::{BulkLoad, IdempotencyKey};
 use crate::error::{Error, ErrorKind, Fact, Result};
 use crate::files::plan::plan;
 use crate::files::{Failure, Piece};
 use crate::runtime::Meter;
 use crate::runtime::clock::{sleep_ms, within_ms};
+use crate::tenancy::check_batch;
 use crate::types::document::{Document, WriteBatch};
 use crate::types::{DistanceMetric, NamespaceSchema, WalSeq, limits};
 use options::LoadOptions;
@@ -51,8 +53,7 @@ const RETRY_MS: u64 = 200;
 pub(super) async fn load(
     State(state): State<AppState>,
     started: StartTime,
-    Namespace(name): Namespace,
-    Author(author): Author,
+    tenant: Tenant,
     parameters: Parameters,
     request: Request,
 ) -> std::result::Result<axum::response::Response, Problem> {
@@ -62,7 +63,7 @@ pub(super) async fn load(
     let options = options?;
     let (parts, body) = request.into_parts();
     let key = idempotency_text(&parts.headers)?;
-    let (schema, seq) = match state.engine.describe(&name).await {
+    let (schema, seq) = match tenant.describe().await {
         Ok(described) => (NamespaceSchema::clone(&described.schema), described.seq),
         Err(error) if error.kind() == ErrorKind::NotFound => {
             (NamespaceSchema::default(), WalSeq(0))
@@ -73,12 +74,13 @@ pub(super) async fn load(
     let source = Source::new(&parts.headers, &options, &schema, budget, key.is_some())?;
     let mut loading = Loader {
         state: &state,
-        writer: BulkLoad::new(&state.engine, &name),
+        writer: BulkLoad::new(&state.engine, tenant.name()),
         options: &options,
         schema,
         began_at: seq,
         key,
-        author,
+        tenant: &tenant,
+        n_documents: 0,
         n_pieces: 0,
         report: LoadReport {
             seq,
@@ -139,8 +141,8 @@ struct Loader<'a> {
     schema: NamespaceSchema,
     began_at: WalSeq,
     key: Option<Vec<u8>>,
-    /// The name of the request's API key.
-    author: Option<Arc<str>>,
+    tenant: &'a Tenant,
+    n_documents: u64,
     n_pieces: u64,
     report: LoadReport,
 }
@@ -202,6 +204,9 @@ impl Loader<'_> {
         let Load {
             mut piece, digest, ..
         } = load;
+        self.tenant.confirm().await?;
+        self.n_documents += piece.documents.len() as u64;
+        check_batch(self.tenant.quotas(), self.n_documents)?;
         self.n_pieces += 1;
         self.report.bytes += load.bytes as u64;
         self.report.notes.append(&mut piece.notes);
@@ -272,7 +277,7 @@ impl Loader<'_> {
             has_upserts: true,
             bytes,
             ttl_seconds: self.options.ttl_seconds,
-            author: self.author.clone(),
+            author: self.tenant.author(),
             ..declared.clone()
         });
         let written = self.writer.write(&batch, key).await;

@@ -7,16 +7,18 @@ mod files;
 
 use std::borrow::Cow;
 
+use axum::Json;
 use axum::extract::{Request, State};
-use axum::http::{HeaderMap, StatusCode, header};
+use axum::http::{HeaderMap, Method, StatusCode, header};
 use axum::response::{IntoResponse, Redirect, Response};
-use axum::routing::get;
-use axum::{Json, Router};
 use serde_json::json;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::error::Problem;
-use super::{AppState, HEALTH, METRICS, NAMESPACES, OPENAPI, unserved};
+use super::paths::{HEALTH, METRICS, NAMESPACES, OPENAPI};
+use super::permission::Permission::Public;
+use super::routes::Table;
+use super::{AppState, unserved};
 use crate::config::ConsoleMode;
 use crate::error::{Code, Error, ErrorKind};
 
@@ -26,26 +28,23 @@ const DOCS: &str = "/docs";
 const FOLDER: &str = "/console/";
 const FILE: &str = "/console/{*file}";
 
-/// The route patterns of this module.
-pub(super) const ROUTES: [&str; 5] = [ROOT, CONSOLE, DOCS, FOLDER, FILE];
-
 /// The content security policy. Trusted Types without a policy disable every way of turning text into markup. Only the pictures
 /// that documents name may come from other hosts.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; \
     img-src data: http: https:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
     require-trusted-types-for 'script'; trusted-types 'none'";
 
-/// Builds the routes. Redirects are relative, so they work below a proxy's path prefix.
-pub(super) fn routes() -> Router<AppState> {
-    Router::new()
-        .route(ROOT, get(root))
-        .route(CONSOLE, get(page))
-        .route(DOCS, get(page))
-        .route(FOLDER, get(Redirect::to("../console")))
-        .route(FILE, get(file))
+/// Adds the routes. Redirects are relative, so they work below a proxy's path prefix.
+pub(super) fn add_routes(table: &mut Table) {
+    table.add(Method::GET, ROOT, Public, root);
+    table.add(Method::GET, CONSOLE, Public, page);
+    table.add(Method::GET, DOCS, Public, page);
+    table.add(Method::GET, FOLDER, Public, Redirect::to("../console"));
+    table.add(Method::GET, FILE, Public, file);
 }
 
 /// Whether a path belongs to this module.
+#[cfg(test)]
 pub(super) fn serves(path: &str) -> bool {
     matches!(path, ROOT | CONSOLE | DOCS) || path.starts_with(FOLDER)
 }

@@ -75,15 +75,10 @@ impl EstimateReply {
             Err(error) => return Err(error),
         };
         let will_overfetch = estimate.vector_selectivity.is_some();
-        let cost = 0.3 * (estimate.limit as f64 / LARGE_LIMIT as f64).min(1.0)
-            + 0.3 * f64::from(u8::from(estimate.is_filtered))
-            + 0.2 * f64::from(u8::from(will_overfetch))
-            + 0.2 * (estimate.rows as f64 / LARGE_ROWS).min(1.0);
-        let round = |number: f64| (number * 1e3).round() / 1e3;
         Ok(Self {
             valid: true,
             errors: Vec::new(),
-            cost_estimate: round(cost),
+            cost_estimate: cost_of(&estimate),
             estimated_distance_calculations: estimate.work.distances(),
             estimated_nodes_visited: estimate.work.nodes(),
             will_overfetch,
@@ -93,6 +88,20 @@ impl EstimateReply {
             cached: estimate.cached.into(),
         })
     }
+}
+
+/// The `cost_estimate` of a query.
+pub(in crate::http) fn cost_of(estimate: &Estimate) -> f64 {
+    round(
+        0.3 * (estimate.limit as f64 / LARGE_LIMIT as f64).min(1.0)
+            + 0.3 * f64::from(u8::from(estimate.is_filtered))
+            + 0.2 * f64::from(u8::from(estimate.vector_selectivity.is_some()))
+            + 0.2 * (estimate.rows as f64 / LARGE_ROWS).min(1.0),
+    )
+}
+
+fn round(number: f64) -> f64 {
+    (number * 1e3).round() / 1e3
 }
 
 fn recommendations(estimate: &Estimate) -> Vec<String> {

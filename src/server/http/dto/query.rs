@@ -108,6 +108,7 @@ pub(super) fn query_of(entries: &Map<String, Value>) -> Result<QueryBody> {
             allow_degraded,
             plan: options.plan.get()?.map(|plan| plan.0),
             target_recall: options.target_recall.get()?.map(|recall| recall.0),
+            policy: None,
         },
     })
 }

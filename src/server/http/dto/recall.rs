@@ -11,7 +11,7 @@ use super::reply::encode;
 use super::views::{RowFormat, Rows};
 use crate::error::{Error, Result};
 use crate::query::reply::{QueryResponse, RecallReport, SubqueryResult};
-use crate::query::request::{Consistency, QueryRequest, RankBy, Recall, Subquery};
+use crate::query::request::{QueryRequest, RankBy, Recall, Subquery};
 use crate::runtime::Meter;
 
 object! {
@@ -63,16 +63,8 @@ pub(in crate::http) fn parse_recall(body: &[u8], seed: u64, meter: &Meter) -> Re
         seed,
     });
     Ok(QueryRequest {
-        asks: vec![ask],
-        fuse: None,
-        explain: false,
-        explain_rows: false,
-        plan: None,
         target_recall: query.target_recall.get()?.map(|recall| recall.0),
-        consistency: Consistency::Strong,
-        as_of: None,
-        since: None,
-        allow_degraded: false,
+        ..QueryRequest::new(vec![ask])
     })
 }
 

@@ -1,5 +1,7 @@
 //! The table of operations, with their request and response types.
 
+use std::collections::BTreeMap;
+
 use serde_json::{Map, Value, json};
 
 use super::builder::Builder;
@@ -13,6 +15,7 @@ use crate::http::dto::history::{
     BackupReply, BackupRestore, Backups, CheckpointView, MergeReply, MergeRequest, NewBackup,
     NewSnapshot, RestoreReply, SnapshotRestore, Snapshots, UndoReply, UndoRequest, VersionsReply,
 };
+use crate::http::dto::keys::{AuditLog, KeyRequest, KeyView, Keys, Rotation};
 use crate::http::dto::load::LoadReply;
 use crate::http::dto::multi::MultiQuery;
 use crate::http::dto::namespace::{Metadata, Namespaces, SchemaReply};
@@ -24,6 +27,10 @@ use crate::http::dto::settings::MetadataUpdate;
 use crate::http::dto::stats::StatsReply;
 use crate::http::dto::status::{Status, WarmReply};
 use crate::http::dto::subquery::SingleQuery;
+use crate::http::dto::tenants::{
+    NewTenant, QuotasUpdate, QuotasView, StatusUpdate, TenantStatsReply, TenantView, Tenants,
+    TotalsReply,
+};
 use crate::http::dto::vecstore::{VecStoreQuery, VecStoreResults};
 use crate::http::dto::views::RowView;
 use crate::http::dto::write::Write;
@@ -162,5 +169,32 @@ pub(super) fn document() -> Value {
     }
     api.route("get", VS_STREAM, "vecstoreStream", "Opens a WebSocket that answers queries record by record (VecStore).")
         .query("namespace", text).status(101);
+    let page_size = &range(1, 1_000);
+    api.route("get", LIMITS, "limits", "Returns the hard limits (extension).").reply::<BTreeMap<String, u64>>(200);
+    api.route("get", TIERS, "tiers", "Returns the quotas of each tier (admin).").reply::<BTreeMap<String, QuotasView>>(200);
+    api.route("get", AUDIT, "audit", "Lists the changes to keys and tenants, newest first (admin).")
+        .query("cursor", text).query("page_size", page_size).reply::<AuditLog>(200);
+    api.route("post", KEYS, "createKey", "Creates an API key and returns its secret, once (admin).").body::<KeyRequest>().reply::<KeyView>(200);
+    api.route("get", KEYS, "keys", "Lists the stored API keys (admin).").query("cursor", text).query("page_size", page_size).reply::<Keys>(200);
+    api.route("get", KEY, "key", "Returns an API key without its secret (admin).").reply::<KeyView>(200);
+    api.route("post", KEY_ROTATE, "rotateKey", "Replaces the secret of an API key (admin).").body::<Rotation>().reply::<KeyView>(200);
+    api.route("delete", KEY, "revokeKey", "Revokes an API key (admin).").reply::<Status>(200);
+    api.route("get", TENANTS, "tenants", "Lists namespaces with their status and quotas (admin).")
+        .query("cursor", text).query("page_size", page_size).reply::<Tenants>(200);
+    api.route("get", VS_TENANTS, "tenantsVecstore", "Lists namespaces with their status and quotas (VecStore).")
+        .query("cursor", text).query("page_size", page_size).reply::<Vec<TenantView>>(200);
+    for (suffix, group, [tenants, tenant, quotas, status, stats, totals]) in [
+        ("", "admin", [TENANTS, TENANT, TENANT_QUOTAS, TENANT_STATUS, TENANT_STATS, TOTALS]),
+        ("Vecstore", "VecStore", [VS_TENANTS, VS_TENANT, VS_TENANT_QUOTAS, VS_TENANT_STATUS, VS_TENANT_STATS, VS_TOTALS]),
+    ] {
+        let (id, does) = (|id: &str| format!("{id}{suffix}"), |does: &str| format!("{does} ({group})."));
+        api.route("post", tenants, &id("createTenant"), &does("Creates a namespace with quotas")).body::<NewTenant>().reply::<TenantView>(200);
+        api.route("get", tenant, &id("tenant"), &does("Returns the status and quotas")).reply::<TenantView>(200);
+        api.route("delete", tenant, &id("deleteTenant"), &does("Deletes the namespace permanently")).reply::<Status>(200);
+        api.route("put", quotas, &id("setQuotas"), &does("Changes quotas")).body::<QuotasUpdate>().reply::<TenantView>(200);
+        api.route("put", status, &id("setStatus"), &does("Changes the status")).body::<StatusUpdate>().reply::<TenantView>(200);
+        api.route("get", stats, &id("tenantStats"), &does("Returns the size and usage")).reply::<TenantStatsReply>(200);
+        api.route("get", totals, &id("totals"), &does("Returns sums over all namespaces")).reply::<TotalsReply>(200);
+    }
     api.finish()
 }

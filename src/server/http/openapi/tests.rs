@@ -25,7 +25,13 @@ fn routes_described_are_those_served() {
     let document = document();
     let paths = document["paths"].as_object().expect("paths");
     let described: BTreeSet<&str> = paths.keys().map(String::as_str).collect();
-    assert_eq!(described, crate::http::SERVED.into_iter().collect());
+    let served = crate::http::routes().iter().map(|route| route.path);
+    assert_eq!(
+        described,
+        served
+            .filter(|path| !crate::http::console::serves(path))
+            .collect()
+    );
 }
 
 #[test]

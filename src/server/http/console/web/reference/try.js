@@ -14,6 +14,8 @@ const SHOWN_CHARS_MAX = 100_000;
 const QUERY = { rank_by: ["id", "asc"], limit: 3, include_attributes: true };
 const RECORD = { id: "1", vector: [1, 0], metadata: { title: "Moby-Dick" } };
 const NEAREST = { vector: [1, 0], limit: 3 };
+const QUOTAS = { max_vectors: 50000 };
+const ACTIVE = { status: "active" };
 const TITLE = { title: { type: "string", full_text_search: true } };
 
 /**
@@ -40,6 +42,14 @@ const EXAMPLES = {
   merge: { from: "draft", dry_run: true },
   undo: { key: "importer", dry_run: true },
   batch: { operations: [{ op: "upsert", id: 1, metadata: RECORD.metadata }] },
+  createKey: { name: "reader", role: "read", namespaces: ["tate"] },
+  rotateKey: { grace_seconds: 3600 },
+  createTenant: { id: "acme", name: "Acme", quotas: { tier: "free" } },
+  createTenantVecstore: { id: "globex", name: "Globex", quotas: { max_vectors: 10000 } },
+  setQuotas: QUOTAS,
+  setQuotasVecstore: QUOTAS,
+  setStatus: ACTIVE,
+  setStatusVecstore: ACTIVE,
   vecstoreUpsert: RECORD,
   vecstoreBatchUpsert: { records: [RECORD] },
   vecstoreBatch: { schema: TITLE, operations: [{ op: "upsert", ...RECORD }] },

@@ -1,0 +1,115 @@
+//! The settings sections for authentication, TLS, quotas and usage.
+
+use serde::Serialize;
+
+use super::values::{KeyDigest, Price};
+use crate::types::quota::Tier;
+
+/// `[auth]`: API keys.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct AuthSettings {
+    /// SHA-256 of each operator key. Default none.
+    pub key_digests: Vec<KeyDigest>,
+    /// Whether a key is required even if the settings name none, so that only stored keys work. Default no: a server without
+    /// keys needs no setup, and is restricted to a loopback address.
+    pub required: bool,
+    /// Interval between reads of the access log, milliseconds. Default 1 s: one GET each, and revocations apply quickly.
+    pub refresh_ms: u64,
+}
+
+impl Default for AuthSettings {
+    fn default() -> Self {
+        Self {
+            key_digests: Vec::new(),
+            required: false,
+            refresh_ms: 1_000,
+        }
+    }
+}
+
+/// `[jwt]`: JSON Web Tokens.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct JwtSettings {
+    /// File or URL of the JSON Web Key Set. Default none: no token is accepted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub jwks: Option<String>,
+    /// The required `iss`. Default none; needed with `jwks`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub issuer: Option<String>,
+    /// The required `aud`. Default none; needed with `jwks`, since an issuer also signs tokens for other services.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub audience: Option<String>,
+    /// Tolerated clock skew, seconds. Default 60.
+    pub leeway_secs: u64,
+    /// The claim that lists scopes. Default `scope`, as in RFC 9068.
+    pub scope_claim: String,
+    /// Rules `value=role:namespaces` for the values of that claim. Default none: the values are scopes themselves.
+    pub scope_map: Vec<String>,
+    /// Interval between reads of the key set, seconds. Default 300; an unknown key id causes an earlier one.
+    pub refresh_secs: u64,
+}
+
+impl Default for JwtSettings {
+    fn default() -> Self {
+        Self {
+            jwks: None,
+            issuer: None,
+            audience: None,
+            leeway_secs: 60,
+            scope_claim: "scope".to_owned(),
+            scope_map: Vec::new(),
+            refresh_secs: 300,
+        }
+    }
+}
+
+/// `[tls]`: HTTPS. All files are PEM.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]
+pub struct TlsSettings {
+    /// File of the certificate chain. Default none: plain HTTP.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cert: Option<String>,
+    /// File of the private key. Default none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub key: Option<String>,
+    /// File of the authorities that must have signed each client's certificate. Default none: clients need none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub client_ca: Option<String>,
+}
+
+/// `[quota]`: quotas.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]
+pub struct QuotaSettings {
+    /// The tier of namespaces without quotas of their own. Default `enterprise`: unlimited.
+    pub default_tier: Tier,
+    /// The number of servers among which rates and concurrent queries are divided. Default 0: those that are running.
+    pub servers: u64,
+}
+
+/// `[usage]`: usage metering. Prices are in any one currency, and default to 0.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct UsageSettings {
+    /// Interval between writes of the counters, seconds; 0 turns metering off. Default 30: a crash loses as much.
+    pub flush_secs: u64,
+    /// Price of a million GET requests.
+    pub read_price: Price,
+    /// Price of a million PUT or LIST requests.
+    pub write_price: Price,
+    /// Price of a GiB read from the store.
+    pub transfer_price: Price,
+    /// Price of a GiB stored for a month.
+    pub storage_price: Price,
+}
+
+impl Default for UsageSettings {
+    fn default() -> Self {
+        let free = Price::default();
+        Self {
+            flush_secs: 30,
+            read_price: free,
+            write_price: free,
+            transfer_price: free,
+            storage_price: free,
+        }
+    }
+}

@@ -1,0 +1,53 @@
+//! Calls for a server with tenants: quotas, usage metering, and the parts that its own records need.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::{Engine, Location, QuotaSource};
+use crate::format::usage::Usage;
+use crate::store::Bucket;
+use crate::types::{Clock, Entropy, NamespaceName};
+
+impl Engine {
+    /// Enforces the quotas of size and dimension from `source` on all later changes.
+    pub fn set_quotas(&self, source: Arc<dyn QuotaSource>) {
+        self.shared.quotas.set(source);
+    }
+
+    /// Meters the namespaces that are opened from here on. The caller must `take_usage` regularly, which frees their counters.
+    pub fn meter_usage(&self) {
+        self.shared.ledger.enable();
+    }
+
+    /// Counts a request to a namespace, if it is open.
+    pub fn count_request(&self, name: &NamespaceName) {
+        if let Some(namespace) = self.catalog.get(name) {
+            namespace.account.add_request();
+        }
+    }
+
+    /// Takes the usage since the last call.
+    pub fn take_usage(&self) -> BTreeMap<NamespaceName, Usage> {
+        self.shared.ledger.take()
+    }
+
+    /// Whether a copy from `location` reads the engine's own bucket.
+    pub fn is_own(&self, location: &Location) -> bool {
+        matches!(location.url(&self.shared.options.remote), Ok(None))
+    }
+
+    /// The store.
+    pub fn bucket(&self) -> &Arc<dyn Bucket> {
+        &self.shared.bucket
+    }
+
+    /// The clock.
+    pub fn clock(&self) -> &Arc<dyn Clock> {
+        &self.shared.clock
+    }
+
+    /// The source of randomness.
+    pub fn entropy(&self) -> &Arc<dyn Entropy> {
+        &self.shared.entropy
+    }
+}

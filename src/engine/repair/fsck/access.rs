@@ -1,0 +1,45 @@
+//! Checks the access log, its checkpoints and the usage counters.
+
+use super::Checker;
+use crate::error::Result;
+use crate::format::access::{self, AccessCheckpoint, AccessEntry};
+use crate::format::record;
+use crate::format::usage::{self, UsageRecord};
+
+impl Checker<'_> {
+    pub(super) async fn access(&mut self) -> Result<()> {
+        let mut next = 1;
+        for object in self.bucket.list(access::ENTRIES, None, None).await? {
+            let Some(seq) = access::parse_key(access::ENTRIES, &object.key) else {
+                continue;
+            };
+            if seq != next {
+                self.missing(&access::key(access::ENTRIES, next), &object.key);
+            }
+            next = seq.saturating_add(1);
+            if let Some(Err(error)) = self
+                .decoded(&object.key, record::decode::<AccessEntry>)
+                .await?
+            {
+                self.damaged(&object.key, &error);
+            }
+        }
+        for object in self.bucket.list(access::CHECKPOINTS, None, None).await? {
+            self.advisory(&object.key, |key, bytes| {
+                record::decode::<AccessCheckpoint>(key, bytes).map(drop)
+            })
+            .await?;
+        }
+        for prefix in [usage::DELTAS, usage::TOTALS] {
+            for object in self.bucket.list(prefix, None, None).await? {
+                if let Some(Err(error)) = self
+                    .decoded(&object.key, record::decode::<UsageRecord>)
+                    .await?
+                {
+                    self.damaged(&object.key, &error);
+                }
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,104 @@
+//! Quotas of size and dimension. They are checked against the state that a commit extends, so no race can exceed them.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use crate::error::Result;
+use crate::lsm::{Tail, TailLookup};
+use crate::namespace::{Log, Namespace};
+use crate::read;
+use crate::types::quota::{Footprint, Quotas};
+use crate::types::{DocId, NamespaceSchema};
+
+/// The quotas of a namespace and its size before a commit.
+#[derive(Debug, Default)]
+pub(super) struct Allowance {
+    pub(super) quotas: Quotas,
+    /// The size; 0 unless a quota limits it.
+    pub(super) footprint: Footprint,
+    /// The ids that the commit may touch and that segments hold.
+    pub(super) stored: BTreeSet<DocId>,
+}
+
+/// The effect of a write on a namespace's size.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Growth {
+    added_rows: u64,
+    removed_rows: u64,
+    /// Logical bytes written. Replaced versions are subtracted only after the commit.
+    bytes: u64,
+}
+
+impl Allowance {
+    /// Reads the size, and looks up `ids`, if a quota needs them. Errors: from the readers. Cancel safe.
+    pub(super) async fn read(
+        namespace: &Arc<Namespace>,
+        log: &Log,
+        ids: impl FnOnce() -> Result<Vec<DocId>> + Send,
+    ) -> Result<Self> {
+        let quotas = namespace.shared.quotas.of(&namespace.name);
+        let mut allowance = Self {
+            quotas,
+            ..Self::default()
+        };
+        if !quotas.limits_size() {
+            return Ok(allowance);
+        }
+        let view = namespace.view();
+        let (rows, bytes) = Box::pin(namespace.live_totals(&view)).await?;
+        allowance.footprint = Footprint {
+            rows: rows + view.tail.live_rows,
+            bytes: bytes + view.tail.live_bytes,
+        };
+        if !log.state.segments.is_empty() {
+            for ids in ids()?.chunks(read::ids_at_once(&view)) {
+                let found = Box::pin(read::stored_documents(namespace, &view, ids, &[])).await?;
+                allowance
+                    .stored
+                    .extend(ids.iter().filter(|id| found.contains_key(*id)).cloned());
+            }
+        }
+        Ok(allowance)
+    }
+
+    /// Whether a document exists before the commit.
+    pub(super) fn exists(&self, tail: &Tail, id: &DocId) -> Result<bool> {
+        Ok(match tail.get(id)? {
+            TailLookup::Document(_) => true,
+            TailLookup::Deleted => false,
+            TailLookup::Unknown => self.stored.contains(id),
+        })
+    }
+
+    /// Checks a write that leaves `schema`, and returns the size after it. Errors: `QuotaExceeded`.
+    pub(super) fn admit(
+        &self,
+        before: Footprint,
+        growth: Growth,
+        schema: &NamespaceSchema,
+    ) -> Result<Footprint> {
+        if growth.bytes > 0 {
+            self.quotas.check_dimensions(schema)?;
+        }
+        let after = Footprint {
+            rows: (before.rows + growth.added_rows).saturating_sub(growth.removed_rows),
+            bytes: before.bytes + growth.bytes,
+        };
+        self.quotas.check_growth(before, after).map(|()| after)
+    }
+}
+
+impl Growth {
+    pub(super) fn of_bytes(bytes: u64) -> Self {
+        Self {
+            bytes,
+            ..Self::default()
+        }
+    }
+
+    /// Counts a document by whether it exists before and after the write.
+    pub(super) fn count(&mut self, before: bool, after: bool) {
+        self.added_rows += u64::from(after && !before);
+        self.removed_rows += u64::from(before && !after);
+    }
+}

@@ -1,0 +1,141 @@
+//! The middleware that authenticates a request and checks its route's permission, before the body or the store is read.
+
+use axum::extract::{FromRequestParts, MatchedPath, RawPathParams, Request, State};
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+
+use super::AppState;
+use super::caller::Caller;
+use super::error::Problem;
+use super::extract::CallerName;
+use super::permission::{Action, Permission, check_operator};
+use super::routes::routes_of;
+use crate::error::{Code, Error, ErrorKind, Fact, Result};
+use crate::runtime::CpuShare;
+use crate::tenancy::RateStatus;
+use crate::types::NamespaceName;
+
+/// Largest total of header names and values, bytes. Leaves room for a token with many scopes.
+pub(super) const HEADER_BYTES_MAX: usize = 64 << 10;
+
+/// The permission for a request. Unknown paths need a key too, so that unauthenticated clients cannot probe for routes.
+pub(super) fn permission_of(request: &Request) -> Permission {
+    let routes = request
+        .extensions()
+        .get::<MatchedPath>()
+        .map_or(&[][..], |path| routes_of(path.as_str()));
+    let method = if request.method() == Method::HEAD {
+        &Method::GET
+    } else {
+        request.method()
+    };
+    let route = routes
+        .iter()
+        .find(|route| route.method == method || route.permission == Permission::Public);
+    route.map_or(Permission::Key, |route| route.permission)
+}
+
+pub(super) async fn authorize(
+    State(state): State<AppState>,
+    request: Request,
+    next: Next,
+) -> Response {
+    if let Err(error) = check_headers(request.headers()) {
+        return Problem::new(StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, error).into_response();
+    }
+    let permission = permission_of(&request);
+    if permission == Permission::Public {
+        return next.run(request).await;
+    }
+    let (mut parts, body) = request.into_parts();
+    let caller = match Caller::authenticate(&state, bearer(&parts.headers), permission).await {
+        Ok(caller) => caller,
+        Err(error) => return Problem::from(error).into_response(),
+    };
+    if let Some(name) = parts.extensions.get::<CallerName>() {
+        name.tell(caller.principal().label());
+    }
+    parts.extensions.insert(caller.clone());
+    let mut response = match check(&caller, permission, &mut parts).await {
+        Ok(share) => CpuShare::scope(share, next.run(Request::from_parts(parts, body))).await,
+        Err(error) => Problem::from(error).into_response(),
+    };
+    if let Some(rate) = caller.rate() {
+        describe_rate(response.headers_mut(), &rate);
+    }
+    response
+}
+
+/// Checks a permission, and admits the request if its path names the namespace.
+async fn check(
+    caller: &Caller,
+    permission: Permission,
+    parts: &mut Parts,
+) -> Result<Option<CpuShare>> {
+    let principal = caller.principal();
+    match permission {
+        Permission::Public | Permission::Key => {}
+        Permission::InPath(_) => {
+            let tenant = caller.admit(namespace_of(parts).await?)?;
+            let share = tenant.cpu_share();
+            parts.extensions.insert(tenant);
+            return Ok(Some(share));
+        }
+        Permission::InBody(action) => action.check(principal, None)?,
+        Permission::Owner => {
+            Action::Maintain.check(principal, Some(&namespace_of(parts).await?))?
+        }
+        Permission::Operator => check_operator(principal, "this route")?,
+    }
+    Ok(None)
+}
+
+async fn namespace_of(parts: &mut Parts) -> Result<NamespaceName> {
+    let parameters = RawPathParams::from_request_parts(parts, &()).await;
+    let parameters = parameters.map_err(|_| {
+        Error::invalid("invalid namespace name: expected percent-encoded UTF-8 in the path")
+    })?;
+    let name = parameters.iter().find(|(parameter, _)| *parameter == "ns");
+    NamespaceName::parse(
+        name.ok_or_else(|| Error::internal("the route names no namespace"))?
+            .1,
+    )
+}
+
+fn check_headers(headers: &HeaderMap) -> Result<()> {
+    let bytes: usize = headers
+        .iter()
+        .map(|(name, value)| name.as_str().len() + value.len())
+        .sum();
+    if bytes <= HEADER_BYTES_MAX {
+        return Ok(());
+    }
+    let message = format!(
+        "the headers are too large: expected at most {HEADER_BYTES_MAX} bytes, found {bytes}"
+    );
+    Err(
+        Error::new(ErrorKind::TooLarge, Code::HeadersTooLarge, message)
+            .with_fact(Fact::Limit(HEADER_BYTES_MAX as u64)),
+    )
+}
+
+/// The token of `Authorization: Bearer <token>`.
+pub(super) fn bearer(headers: &HeaderMap) -> Option<&str> {
+    let value = headers.get(header::AUTHORIZATION)?.to_str().ok()?;
+    let (scheme, token) = value.trim().split_once(' ')?;
+    scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
+}
+
+fn describe_rate(headers: &mut HeaderMap, rate: &RateStatus) {
+    headers.insert(
+        "ratelimit-limit",
+        HeaderValue::from(rate.limit.ceil() as u64),
+    );
+    headers.insert("ratelimit-remaining", HeaderValue::from(rate.remaining));
+    headers.insert(
+        "ratelimit-reset",
+        HeaderValue::from(rate.reset_ms.div_ceil(1_000)),
+    );
+}

@@ -1,0 +1,117 @@
+//! A connection's socket, and the watchdog that closes it when it makes no progress.
+//!
+//! Received bytes are no progress, or a client could hold a connection by sending its headers one byte at a time.
+
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::task::{Context, Poll};
+
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
+use tokio::sync::OwnedSemaphorePermit;
+
+use crate::runtime::clock::sleep_ms;
+
+/// Looks that the watchdog takes within its timeout.
+const LOOKS: u64 = 4;
+
+/// A byte stream, encrypted or not.
+pub(super) trait Transport: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Transport for T {}
+
+/// The signs of life of one connection.
+#[derive(Debug, Default)]
+pub(super) struct Activity {
+    /// Handlers that are running. They have timeouts of their own.
+    requests: AtomicUsize,
+    has_written: AtomicBool,
+}
+
+/// Guard that counts a handler as running.
+pub(super) struct RequestGuard(Arc<Activity>);
+
+impl Drop for RequestGuard {
+    fn drop(&mut self) {
+        self.0.has_written.store(true, Ordering::Relaxed);
+        self.0.requests.fetch_sub(1, Ordering::Release);
+    }
+}
+
+impl Activity {
+    pub(super) fn begin_request(self: &Arc<Self>) -> RequestGuard {
+        self.requests.fetch_add(1, Ordering::Relaxed);
+        RequestGuard(Arc::clone(self))
+    }
+
+    /// Resolves once no handler has run and nothing was written for `timeout_ms`. Cancel safe.
+    pub(super) async fn stalled(&self, timeout_ms: u64) {
+        let mut quiet_looks = 0;
+        while quiet_looks < LOOKS {
+            sleep_ms(timeout_ms.div_ceil(LOOKS)).await;
+            let is_active = self.requests.load(Ordering::Acquire) > 0
+                || self.has_written.swap(false, Ordering::Relaxed);
+            quiet_looks = if is_active { 0 } else { quiet_looks + 1 };
+        }
+    }
+}
+
+/// A socket that reports its writes. Holds the connection's permit, also after an upgrade to a WebSocket.
+pub(super) struct Socket {
+    pub(super) stream: TcpStream,
+    pub(super) activity: Arc<Activity>,
+    pub(super) _permit: OwnedSemaphorePermit,
+}
+
+impl Socket {
+    fn note(&self, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
+        if written.is_ready() {
+            self.activity.has_written.store(true, Ordering::Relaxed);
+        }
+        written
+    }
+}
+
+impl AsyncRead for Socket {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_read(cx, buffer)
+    }
+}
+
+impl AsyncWrite for Socket {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        let written = Pin::new(&mut self.stream).poll_write(cx, bytes);
+        self.note(written)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let written = Pin::new(&mut self.stream).poll_write_vectored(cx, slices);
+        self.note(written)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}

@@ -1,0 +1,175 @@
+//! TLS: the server's certificate and the authorities for clients, reloaded when their files change.
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::server::WebPkiClientVerifier;
+use rustls::{RootCertStore, ServerConfig};
+use sha2::{Digest, Sha256};
+use tokio_rustls::TlsAcceptor;
+
+use crate::config::TlsSettings;
+use crate::error::{Code, Error, ErrorKind, Result};
+use crate::runtime::clock::sleep_ms;
+
+/// Interval between reads of the files, milliseconds. Contents are compared, since mounted secrets change by a symbolic link.
+const RELOAD_MS: u64 = 1_000;
+
+/// The TLS configuration of a listener.
+#[derive(Debug)]
+pub struct Tls {
+    settings: TlsSettings,
+    /// The configuration, and the digest of the files that it was built from.
+    current: Mutex<(Arc<ServerConfig>, [u8; 32])>,
+}
+
+/// The contents of the files.
+struct Files {
+    cert: Vec<u8>,
+    key: Vec<u8>,
+    client_ca: Option<Vec<u8>>,
+}
+
+impl Tls {
+    /// Reads the files; `None` if the settings name none. Errors: `InvalidRequest` naming the setting.
+    pub async fn load(settings: &TlsSettings) -> Result<Option<Self>> {
+        let Some(files) = Files::read(settings).await? else {
+            return Ok(None);
+        };
+        Ok(Some(Self {
+            settings: settings.clone(),
+            current: Mutex::new((files.config()?, files.digest())),
+        }))
+    }
+
+    /// Applies changed files to new connections. Errors: as `load`; the earlier configuration then stays.
+    pub async fn reload(&self) -> Result<()> {
+        let files = Files::read(&self.settings).await?;
+        if let Some(files) = files.filter(|files| files.digest() != self.current.lock().1) {
+            *self.current.lock() = (files.config()?, files.digest());
+            tracing::info!("reloaded the TLS certificates");
+        }
+        Ok(())
+    }
+
+    /// Reloads at an interval, for ever, and logs each distinct failure once. Cancel safe.
+    pub(super) async fn follow(&self) {
+        let mut last = None;
+        loop {
+            sleep_ms(RELOAD_MS).await;
+            let failure = self.reload().await.err().map(|error| error.chain());
+            if let Some(error) = failure.as_ref().filter(|_| failure != last) {
+                tracing::warn!(error, "keeping the earlier TLS certificates");
+            }
+            last = failure;
+        }
+    }
+
+    pub(super) fn acceptor(&self) -> TlsAcceptor {
+        Arc::clone(&self.current.lock().0).into()
+    }
+}
+
+impl Files {
+    async fn read(settings: &TlsSettings) -> Result<Option<Self>> {
+        let (cert, key) = (
+            read("tls.cert", &settings.cert).await?,
+            read("tls.key", &settings.key).await?,
+        );
+        let client_ca = read("tls.client_ca", &settings.client_ca).await?;
+        Ok(cert.zip(key).map(|(cert, key)| Self {
+            cert,
+            key,
+            client_ca,
+        }))
+    }
+
+    fn digest(&self) -> [u8; 32] {
+        let digest = Sha256::new()
+            .chain_update(&self.cert)
+            .chain_update(&self.key);
+        digest
+            .chain_update(self.client_ca.as_deref().unwrap_or_default())
+            .finalize()
+            .into()
+    }
+
+    fn config(&self) -> Result<Arc<ServerConfig>> {
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
+            .with_safe_default_protocol_versions();
+        let builder = builder
+            .map_err(|error| Error::internal("no TLS version is available").with_source(error))?;
+        let builder = match &self.client_ca {
+            None => builder.with_no_client_auth(),
+            Some(pem) => {
+                let mut roots = RootCertStore::empty();
+                roots.add_parsable_certificates(certificates("tls.client_ca", pem)?);
+                let verifier =
+                    WebPkiClientVerifier::builder_with_provider(roots.into(), provider).build();
+                builder.with_client_cert_verifier(verifier.map_err(|error| {
+                    invalid("tls.client_ca", "has no usable authority").with_source(error)
+                })?)
+            }
+        };
+        // The parser's error could quote a line of the key.
+        let key = PrivateKeyDer::from_pem_slice(without_bom(&self.key));
+        let key = key.map_err(|_| {
+            invalid(
+                "tls.key",
+                "has no private key: expected unencrypted PEM, beginning with `-----BEGIN`",
+            )
+        })?;
+        let config = builder.with_single_cert(certificates("tls.cert", &self.cert)?, key);
+        let mut config = config.map_err(|error| {
+            invalid(
+                "tls.key",
+                "does not fit the first certificate of `tls.cert`",
+            )
+            .with_source(error)
+        })?;
+        config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+        Ok(Arc::new(config))
+    }
+}
+
+async fn read(setting: &str, path: &Option<String>) -> Result<Option<Vec<u8>>> {
+    let Some(path) = path else {
+        return Ok(None);
+    };
+    if path.contains("-----BEGIN") {
+        return Err(invalid(
+            setting,
+            "holds PEM text: expected the path of a file",
+        ));
+    }
+    let bytes = tokio::fs::read(path).await;
+    bytes.map(Some).map_err(|error| {
+        invalid(setting, &format!("names `{path}`, which cannot be read")).with_source(error)
+    })
+}
+
+fn certificates(setting: &str, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>> {
+    let chain = CertificateDer::pem_slice_iter(without_bom(pem)).collect::<Result<Vec<_>, _>>();
+    let chain = chain.ok().filter(|chain| !chain.is_empty());
+    chain.ok_or_else(|| {
+        invalid(
+            setting,
+            "has no certificate: expected PEM, beginning with `-----BEGIN CERTIFICATE-----`",
+        )
+    })
+}
+
+fn without_bom(bytes: &[u8]) -> &[u8] {
+    bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes)
+}
+
+fn invalid(setting: &str, problem: &str) -> Error {
+    Error::new(
+        ErrorKind::InvalidRequest,
+        Code::InvalidConfig,
+        format!("`{setting}` {problem}"),
+    )
+}

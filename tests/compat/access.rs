@@ -1,0 +1,111 @@
+//! The values of the golden access log entry, checkpoint and usage record.
+
+use elacsym::format::access::{
+    AccessChange, AccessCheckpoint, AccessEntry, ApiKey, Role, TenantRecord, TenantStatus,
+};
+use elacsym::format::usage::{Usage, UsageRecord, delta_key};
+use elacsym::types::Timestamp;
+use elacsym::types::quota::Quotas;
+
+const NOW: Timestamp = Timestamp(1_767_225_600_000);
+
+fn key(role: Role) -> ApiKey {
+    let is_full = role == Role::Read;
+    ApiKey {
+        name: role.name().into(),
+        digest: "ab".repeat(32),
+        previous: is_full.then(|| ("cd".repeat(32), NOW)),
+        role,
+        namespaces: vec!["acme".into(), "acme-*".into()],
+        filter: is_full.then(|| r#"["team","Eq","a"]"#.into()),
+        hidden_attributes: Vec::from_iter(is_full.then(|| "salary".into())),
+        created_at: NOW,
+        expires_at: is_full.then_some(Timestamp::MAX),
+    }
+}
+
+fn tenant(status: TenantStatus) -> TenantRecord {
+    let quotas = Quotas {
+        max_vectors: Some(1),
+        max_storage_bytes: Some(2),
+        max_requests_per_second: Some(0.5),
+        max_concurrent_queries: Some(3),
+        max_dimension: Some(4),
+        max_results_per_query: Some(5),
+        max_batch_size: Some(6),
+        max_query_cost: Some(1.0),
+    };
+    TenantRecord {
+        id: status.name().into(),
+        name: "Acme Ltd".into(),
+        created_at: NOW,
+        status,
+        status_since: NOW,
+        deleting_since: (status == TenantStatus::PendingDeletion).then_some(NOW),
+        quotas: if status == TenantStatus::Active {
+            quotas
+        } else {
+            Quotas::default()
+        },
+    }
+}
+
+fn entry(action: &str, change: AccessChange) -> AccessEntry {
+    AccessEntry {
+        nonce: "0f".repeat(16),
+        at: NOW,
+        actor: "root".into(),
+        action: action.into(),
+        change,
+    }
+}
+
+pub(crate) fn entries() -> [AccessEntry; 4] {
+    [
+        entry("rotate_key", AccessChange::PutKey(key(Role::Read))),
+        entry("revoke_key", AccessChange::RemoveKey("read".into())),
+        entry(
+            "set_quotas",
+            AccessChange::PutTenant(tenant(TenantStatus::Active)),
+        ),
+        entry(
+            "delete_namespace",
+            AccessChange::RemoveTenant("active".into()),
+        ),
+    ]
+}
+
+pub(crate) fn checkpoint() -> AccessCheckpoint {
+    let statuses = [
+        TenantStatus::Active,
+        TenantStatus::PendingDeletion,
+        TenantStatus::ReadOnly,
+        TenantStatus::Suspended,
+    ];
+    AccessCheckpoint {
+        seq: 7,
+        keys: [Role::Admin, Role::Read, Role::Write].map(key).into(),
+        tenants: statuses.map(tenant).into(),
+    }
+}
+
+pub(crate) fn usage() -> UsageRecord {
+    let usage = Usage {
+        requests: 1,
+        queries: 2,
+        writes: 3,
+        upserts: 4,
+        deletes: 5,
+        rows_returned: 6,
+        bytes_written: 7,
+        store_reads: 8,
+        store_writes: 9,
+        store_bytes_read: 10,
+        store_bytes_written: u64::MAX,
+    };
+    UsageRecord {
+        folded: [delta_key(NOW, 1)].into(),
+        resets: ["gone".into()].into(),
+        namespaces: [("acme".into(), usage)].into(),
+    }
+}
