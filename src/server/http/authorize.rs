@@ -1,10 +1,12 @@
-//! The middleware that authenticates a request and checks its route's permission, before the body or the store is read.
+//! The middleware that authenticates a request and checks its route's permission, before the body is parsed or the store is read.
 
+use axum::body::Body;
 use axum::extract::{FromRequestParts, MatchedPath, RawPathParams, Request, State};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use futures::StreamExt;
 
 use super::AppState;
 use super::caller::Caller;
@@ -14,11 +16,16 @@ use super::permission::{Action, Permission, check_operator};
 use super::routes::routes_of;
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::runtime::CpuShare;
+use crate::runtime::clock::within_ms;
 use crate::tenancy::RateStatus;
 use crate::types::NamespaceName;
 
 /// Largest total of header names and values, bytes. Leaves room for a token with many scopes.
 pub(super) const HEADER_BYTES_MAX: usize = 64 << 10;
+
+/// Limits on discarding the body of a refused request: the time, and the size if the request has no valid key.
+const DISCARD_MS: u64 = 5_000;
+const ANONYMOUS_BYTES_MAX: u64 = 16 << 20;
 
 /// The permission for a request. Unknown paths need a key too, so that unauthenticated clients cannot probe for routes.
 pub(super) fn permission_of(request: &Request) -> Permission {
@@ -52,7 +59,7 @@ pub(super) async fn authorize(
     let (mut parts, body) = request.into_parts();
     let caller = match Caller::authenticate(&state, bearer(&parts.headers), permission).await {
         Ok(caller) => caller,
-        Err(error) => return Problem::from(error).into_response(),
+        Err(error) => return refuse(error, &parts.headers, body, ANONYMOUS_BYTES_MAX).await,
     };
     if let Some(name) = parts.extensions.get::<CallerName>() {
         name.tell(caller.principal().label());
@@ -60,12 +67,37 @@ pub(super) async fn authorize(
     parts.extensions.insert(caller.clone());
     let mut response = match check(&caller, permission, &mut parts).await {
         Ok(share) => CpuShare::scope(share, next.run(Request::from_parts(parts, body))).await,
-        Err(error) => Problem::from(error).into_response(),
+        Err(error) => refuse(error, &parts.headers, body, state.settings.max_body_bytes).await,
     };
     if let Some(rate) = caller.rate() {
         describe_rate(response.headers_mut(), &rate);
     }
     response
+}
+
+/// Responds with an error after discarding up to `bytes_max` of the body.
+///
+/// Most clients read the response only after sending the body. Without this they would see a broken connection instead.
+async fn refuse(error: Error, headers: &HeaderMap, body: Body, bytes_max: u64) -> Response {
+    let discard = async {
+        let (mut frames, mut n_bytes) = (body.into_data_stream(), 0);
+        while let Some(frame) = frames.next().await {
+            n_bytes += frame.ok()?.len() as u64;
+            if n_bytes > bytes_max {
+                return None;
+            }
+        }
+        Some(())
+    };
+    // Reading would ask such a client for the body that it is holding back.
+    let is_waiting = headers.contains_key(header::EXPECT);
+    let is_discarded = !is_waiting
+        && Box::pin(within_ms(DISCARD_MS, discard))
+            .await
+            .flatten()
+            .is_some();
+    let close = (!is_discarded).then_some([(header::CONNECTION, "close")]);
+    (close, Problem::from(error)).into_response()
 }
 
 /// Checks a permission, and admits the request if its path names the namespace.

@@ -9,10 +9,12 @@ use elacsym::http::{Listener, Tls, serve};
 use elacsym::runtime::EventLoops;
 use elacsym::runtime::clock::{sleep_ms, within_ms};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
+use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-use super::Server;
+use super::{OPERATOR, Server, all_rows};
+use crate::streams::serving;
 
 const PATIENCE_MS: u64 = 60_000;
 
@@ -327,5 +329,32 @@ async fn headers_and_connections_above_their_limits_are_refused_with_the_cause()
             while !exchange(address, "").await.contains("200 OK") {}
         },
     )
+    .await;
+}
+
+#[tokio::test]
+async fn refusal_reaches_a_client_that_sends_its_whole_body_first_and_keeps_the_connection() {
+    let server = Server::new().await;
+    server
+        .create("slow", json!({"max_requests_per_second": 0.1}))
+        .await;
+    server
+        .admin("POST", "/v2/namespaces/slow/query", all_rows())
+        .await;
+    let stranger = server.scoped("k", "admin", &["other"]).await;
+    serving(server.app.clone(), async |address| {
+        let (mut stream, body) = (TcpStream::connect(&address).await.expect("a connection"), vec![b' '; 1 << 20]);
+        let head = |key: &str| format!("POST /v2/namespaces/slow HTTP/1.1\r\nhost: a\r\nauthorization: Bearer {key}\r\ncontent-length: {}\r\n", body.len());
+        for key in ["wrong", &stranger, OPERATOR] {
+            stream.write_all(format!("{}\r\n", head(key)).as_bytes()).await.expect("sent");
+            stream.write_all(&body).await.expect("the connection is open");
+        }
+        stream.write_all(format!("{}expect: 100-continue\r\n\r\n", head("wrong")).as_bytes()).await.expect("sent");
+        let mut answers = String::new();
+        stream.read_to_string(&mut answers).await.expect("answers");
+        let statuses: Vec<&str> = answers.split("HTTP/1.1 ").skip(1).map(|answer| &answer[..3]).collect();
+        assert_eq!(statuses, ["401", "403", "429", "401"]);
+        assert_eq!(answers.matches("connection: close").count(), 1);
+    })
     .await;
 }
