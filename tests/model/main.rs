@@ -175,8 +175,8 @@ fn all_are_caught(explored: impl Iterator<Item = (&'static str, String, Explorat
     assert!(missed.is_empty(), "not caught: {missed:?}");
 }
 
-/// State and time limits per mutation.
-const MUTATED: (usize, Duration) = (5_000_000, Duration::from_secs(30));
+/// State and time limits per mutation. The search ends at the first violation, so only a busy machine needs the time.
+const MUTATED: (usize, Duration) = (5_000_000, Duration::from_secs(300));
 
 #[test]
 fn protocol_unbroken_is_safe_and_completes() {

@@ -3,7 +3,7 @@
 //!
 //! The same seed gives the same trace. `ELACSYM_TEST_SEEDS=5000` runs more seeds, `ELACSYM_TEST_SEEDS=5000..10000` a slice,
 //! `ELACSYM_TEST_SEED=123` one, with its trace. Read `run.rs` first; `client.rs` has the workload, `link.rs` the faults,
-//! `laws.rs` and `linear.rs` the invariants. `names/` and `branches/` are separate simulations.
+//! `laws.rs` and `linear.rs` the invariants. `names/`, `branches/` and `mixed/` are separate simulations.
 
 // The number of seeds comes from the environment.
 #![allow(clippy::disallowed_methods)]
@@ -19,6 +19,7 @@ mod laws;
 mod ledger;
 mod linear;
 mod link;
+mod mixed;
 mod names;
 mod node;
 mod objects;
@@ -39,12 +40,29 @@ use parking_lot::Mutex;
 use run::{Outcome, simulate};
 use store::StoreDefect;
 
-/// Seeds in a default run.
-const SEEDS: u64 = 400;
-/// Seeds in a default run of the name simulation, which is much cheaper per seed.
-const NAME_SEEDS: u64 = 1_500;
-/// Seeds in a default run of the branch simulation.
-const BRANCH_SEEDS: u64 = 100;
+/// The numbers of seeds in a default run, and with `ELACSYM_TEST_SIM=full`.
+#[derive(Debug, Clone, Copy)]
+struct SeedCounts {
+    default: u64,
+    full: u64,
+}
+
+const SEEDS: SeedCounts = SeedCounts {
+    default: 100,
+    full: 400,
+};
+const NAME_SEEDS: SeedCounts = SeedCounts {
+    default: 400,
+    full: 1_500,
+};
+const BRANCH_SEEDS: SeedCounts = SeedCounts {
+    default: 40,
+    full: 100,
+};
+const MIXED_SEEDS: SeedCounts = SeedCounts {
+    default: 100,
+    full: 5_000,
+};
 /// Threads that run seeds; each simulation is on one.
 const THREADS: usize = 2;
 /// Seeds within which a broken store must be detected.
@@ -111,9 +129,10 @@ const NAME_FAULTS: [&str; 12] = [
 ];
 
 /// The seeds selected by `ELACSYM_TEST_SEEDS`: a count, or a slice such as `20000..40000`.
-fn seeds_asked(usual: u64) -> Range<u64> {
+fn seeds_asked(usual: SeedCounts) -> Range<u64> {
     let Ok(asked) = std::env::var("ELACSYM_TEST_SEEDS") else {
-        return 0..usual;
+        let is_full = std::env::var("ELACSYM_TEST_SIM").is_ok_and(|run| run == "full");
+        return 0..if is_full { usual.full } else { usual.default };
     };
     let number = |text: &str| {
         text.parse::<u64>()
@@ -136,7 +155,7 @@ fn report(test: &str, seed: u64, outcome: &Outcome) -> String {
 /// Runs a test's seeds, or only `ELACSYM_TEST_SEED` with its trace. All `faults` must occur in a default run.
 fn run_seeds(
     test: &str,
-    usual: u64,
+    usual: SeedCounts,
     faults: &[&str],
     simulate: impl Fn(u64, bool) -> Outcome + Sync,
 ) {
@@ -185,7 +204,7 @@ fn run_seeds(
     eprintln!("seeds {seeds:?}, {hours} hours of virtual time: {totals:?}");
     let failures = failures.into_inner();
     assert!(failures.is_empty(), "{}", failures.join("\n\n"));
-    if seeds.end - seeds.start >= usual {
+    if seeds.end - seeds.start >= usual.default {
         for fault in faults {
             let n = totals.get(fault).copied().unwrap_or_default();
             assert!(n > 0, "{fault} never struck");
@@ -217,6 +236,24 @@ fn branches_snapshots_and_backups_survive_a_kill_at_every_step() {
 }
 
 #[test]
+fn mixed_features_match_the_model() {
+    run_seeds(
+        "mixed_features",
+        MIXED_SEEDS,
+        &mixed::EVENTS,
+        mixed::simulate,
+    );
+}
+
+#[test]
+fn mixed_seed_replays_the_same_trace() {
+    for seed in 0..4 {
+        let [first, second] = [(); 2].map(|()| mixed::simulate(seed, false).trace_hash);
+        assert_eq!(first, second, "seed {seed}");
+    }
+}
+
+#[test]
 fn seed_run_twice_gives_the_same_trace_and_another_seed_another() {
     let hashes = |seed| {
         let outcome = simulate(seed, StoreDefect::None, false);
@@ -230,14 +267,10 @@ fn seed_run_twice_gives_the_same_trace_and_another_seed_another() {
 
 /// Negative control for the invariants: the checker must detect a store that breaks its contract.
 fn is_found_out(broken: impl Fn(u64) -> StoreDefect) {
-    let found: Vec<String> = (0..SEEDS_OF_CONTROL)
-        .filter_map(|seed| simulate(seed, broken(seed), false).violations.pop())
-        .collect();
-    assert!(!found.is_empty(), "no seed of {SEEDS_OF_CONTROL} found it");
-    eprintln!("found by {} seeds of {SEEDS_OF_CONTROL}", found.len());
-    for violation in found {
-        eprintln!("  {}", violation.lines().next().unwrap_or_default());
-    }
+    let found =
+        (0..SEEDS_OF_CONTROL).find_map(|seed| simulate(seed, broken(seed), false).violations.pop());
+    let violation = found.unwrap_or_else(|| panic!("no seed of {SEEDS_OF_CONTROL} found it"));
+    eprintln!("{}", violation.lines().next().unwrap_or_default());
 }
 
 #[test]

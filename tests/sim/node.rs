@@ -175,6 +175,18 @@ impl Node {
         disk: Option<Arc<dyn Disk>>,
         label: String,
     ) -> Arc<Self> {
+        Self::start_with(world, store, options, disk, label, |_| {})
+    }
+
+    /// Starts a node whose engine options `adjust` has changed.
+    pub(crate) fn start_with(
+        world: &Arc<World>,
+        store: &Arc<Store>,
+        options: NodeOptions,
+        disk: Option<Arc<dyn Disk>>,
+        label: String,
+        adjust: impl FnOnce(&mut EngineOptions),
+    ) -> Arc<Self> {
         let gate = Arc::new(Gate::new());
         let clock = Arc::new(NodeClock {
             world: Arc::clone(world),
@@ -206,26 +218,25 @@ impl Node {
             compute: Arc::new(ComputePool::inline()),
             metrics: Arc::clone(&metrics),
         };
-        let engine = Engine::new(
-            its_world.clone(),
-            EngineOptions {
-                always_check_anchor: options.always_check_anchor,
-                flush_bytes: options.flush.bytes,
-                flush_slots: options.flush.slots,
-                flush_age_ms: options.flush.age_ms,
-                keep_blocks: options.flush.keep_blocks,
-                history_ms: options.flush.history_ms,
-                compaction: options.compaction,
-                gc: options.gc,
-                rotation: Rotation {
-                    slots_max: options.flush.block_slots,
-                    ..Rotation::default()
-                },
-                write_limits: ledger::write_limits(),
-                result_cache_bytes: 1 << 20,
-                ..EngineOptions::default()
+        let mut engine_options = EngineOptions {
+            always_check_anchor: options.always_check_anchor,
+            flush_bytes: options.flush.bytes,
+            flush_slots: options.flush.slots,
+            flush_age_ms: options.flush.age_ms,
+            keep_blocks: options.flush.keep_blocks,
+            history_ms: options.flush.history_ms,
+            compaction: options.compaction,
+            gc: options.gc,
+            rotation: Rotation {
+                slots_max: options.flush.block_slots,
+                ..Rotation::default()
             },
-        );
+            write_limits: ledger::write_limits(),
+            result_cache_bytes: 1 << 20,
+            ..EngineOptions::default()
+        };
+        adjust(&mut engine_options);
+        let engine = Engine::new(its_world.clone(), engine_options);
         let background = Background::start(engine.clone(), its_world, options.background);
         world.note(format_args!("{label} starts"));
         Arc::new(Self {

@@ -30,6 +30,11 @@ impl Random {
         low + self.below(high - low + 1)
     }
 
+    /// One of `items`, which must not be empty.
+    pub(crate) fn pick<T: Clone>(&mut self, items: &[T]) -> T {
+        items[self.below(items.len() as u64) as usize].clone()
+    }
+
     /// True in `per_thousand` of a thousand draws.
     pub(crate) fn strikes(&mut self, per_thousand: u64) -> bool {
         self.below(1_000) < per_thousand

@@ -1,0 +1,318 @@
+//! The calls that clients make, and their HTTP requests.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Map, Value, json};
+
+/// The attribute that holds a document's expiry, in Unix seconds.
+pub(super) const EXPIRES_AT: &str = "$expires_at";
+/// The attribute that is dropped, added again, and made filterable or not.
+pub(super) const DROPPED: &str = "c";
+/// The attribute that is widened to `float`.
+pub(super) const WIDENED: &str = "a";
+
+/// The attributes of a document.
+pub(super) type Fields = BTreeMap<&'static str, i64>;
+/// New values of attributes; `None` removes one.
+pub(super) type Patch = BTreeMap<&'static str, Option<i64>>;
+
+/// A stored key, with the number of the call that issued its secret.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Key {
+    pub(super) name: &'static str,
+    pub(super) issued: u64,
+}
+
+/// A change to one document.
+#[derive(Debug, Clone)]
+pub(super) enum Edit {
+    Upsert(Fields),
+    Patch(Patch),
+    Delete,
+    SoftDelete,
+    Restore,
+}
+
+/// The route of a write.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Route {
+    /// The data plane, which takes each id once.
+    Rows,
+    /// Ordered operations.
+    Batch,
+    /// An NDJSON upload with this idempotency key.
+    Bulk { receipt: u64 },
+    /// The engine's bulk load, which writes a segment without the log.
+    Segment,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum OnConflict {
+    Refuse,
+    Ours,
+    Theirs,
+}
+
+/// The end of a round, and the log position that a namespace had then.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Mark {
+    pub(super) round: u64,
+    pub(super) seq: u64,
+}
+
+#[derive(Debug, Clone)]
+pub(super) enum Action {
+    Write {
+        key: Key,
+        route: Route,
+        edits: Vec<(u64, Edit)>,
+    },
+    DropAttribute,
+    SetFilterable(bool),
+    Widen,
+    Flush,
+    Compact,
+    Expire,
+    Collect,
+    Branch {
+        target: String,
+    },
+    Copy {
+        target: String,
+    },
+    Merge {
+        from: String,
+        on_conflict: OnConflict,
+    },
+    Undo {
+        key: Option<&'static str>,
+        since: Mark,
+        until: Mark,
+    },
+    Snapshot(String),
+    RestoreSnapshot {
+        label: String,
+        target: Option<String>,
+    },
+    Backup(String),
+    RestoreBackup {
+        label: String,
+        target: Option<String>,
+    },
+    Delete {
+        purge: bool,
+    },
+    Undelete,
+    CreateKey(&'static str),
+    RotateKey(&'static str),
+    RevokeKey(&'static str),
+    SetReadOnly(bool),
+}
+
+/// An action on a namespace, numbered in the order of drawing.
+#[derive(Debug, Clone)]
+pub(super) struct Call {
+    pub(super) number: u64,
+    pub(super) namespace: String,
+    pub(super) action: Action,
+}
+
+#[derive(Debug)]
+pub(super) struct Request {
+    pub(super) method: &'static str,
+    pub(super) path: String,
+    pub(super) body: String,
+    pub(super) idempotency_key: Option<u64>,
+}
+
+impl Request {
+    pub(super) fn new(method: &'static str, path: String, body: &Value) -> Self {
+        Self {
+            method,
+            path,
+            body: if body.is_null() {
+                String::new()
+            } else {
+                body.to_string()
+            },
+            idempotency_key: None,
+        }
+    }
+
+    pub(super) fn get(path: String) -> Self {
+        Self::new("GET", path, &Value::Null)
+    }
+
+    pub(super) fn query(namespace: &str, body: &Value) -> Self {
+        Self::new("POST", format!("/v2/namespaces/{namespace}/query"), body)
+    }
+}
+
+impl Action {
+    /// The name under which successful calls are counted.
+    pub(super) fn name(&self) -> &'static str {
+        match self {
+            Self::Write { route, .. } => match route {
+                Route::Rows => "write",
+                Route::Batch => "batch",
+                Route::Bulk { .. } => "bulk load",
+                Route::Segment => "bulk load of a segment",
+            },
+            Self::DropAttribute => "attribute dropped",
+            Self::SetFilterable(_) => "attribute option changed",
+            Self::Widen => "attribute widened",
+            Self::Flush => "flush",
+            Self::Compact => "compaction",
+            Self::Expire => "expiry",
+            Self::Collect => "collection",
+            Self::Branch { .. } => "branch",
+            Self::Copy { .. } => "copy",
+            Self::Merge { .. } => "merge",
+            Self::Undo { .. } => "undo",
+            Self::Snapshot(_) => "snapshot",
+            Self::RestoreSnapshot { .. } => "snapshot restored",
+            Self::Backup(_) => "backup",
+            Self::RestoreBackup { .. } => "backup restored",
+            Self::Delete { .. } => "delete",
+            Self::Undelete => "undelete",
+            Self::CreateKey(_) | Self::RotateKey(_) | Self::RevokeKey(_) => "key changed",
+            Self::SetReadOnly(_) => "status changed",
+        }
+    }
+
+    /// The second namespace that the action reads or creates.
+    pub(super) fn other_namespace(&self) -> Option<&String> {
+        match self {
+            Self::Branch { target } | Self::Copy { target } => Some(target),
+            Self::Merge { from, .. } => Some(from),
+            Self::RestoreSnapshot { target, .. } | Self::RestoreBackup { target, .. } => {
+                target.as_ref()
+            }
+            _ => None,
+        }
+    }
+}
+
+impl Call {
+    /// The HTTP request; `None` for the calls that only the engine has.
+    pub(super) fn request(&self) -> Option<Request> {
+        let name = &self.namespace;
+        let post = |path: &str, body: Value| {
+            Request::new("POST", format!("/v1/namespaces/{name}/{path}"), &body)
+        };
+        let write =
+            |name: &str, body: Value| Request::new("POST", format!("/v2/namespaces/{name}"), &body);
+        let admin = |method, path: String, body: Value| {
+            Request::new(method, format!("/v1/admin/{path}"), &body)
+        };
+        Some(match &self.action {
+            Action::Write { route, edits, .. } => match route {
+                Route::Rows => write(name, rows_body(edits)),
+                Route::Batch => post("batch", batch_body(edits)),
+                Route::Bulk { receipt } => Request {
+                    body: ndjson(edits),
+                    idempotency_key: Some(*receipt),
+                    ..post("bulk?format=ndjson", Value::Null)
+                },
+                Route::Segment => return None,
+            },
+            Action::DropAttribute => post("schema", json!({DROPPED: {"drop": true}})),
+            Action::SetFilterable(on) => post(
+                "schema",
+                json!({DROPPED: {"type": "int", "filterable": on}}),
+            ),
+            Action::Widen => post("schema", json!({WIDENED: "float"})),
+            Action::Flush => post("flush", Value::Null),
+            Action::Compact => post("compact", Value::Null),
+            Action::Expire => post("expire", Value::Null),
+            Action::Collect => return None,
+            Action::Branch { target } => write(target, json!({"branch_from_namespace": name})),
+            Action::Copy { target } => write(target, json!({"copy_from_namespace": name})),
+            Action::Merge { from, on_conflict } => {
+                let rule = format!("{on_conflict:?}").to_lowercase();
+                post("merge", json!({"from": from, "on_conflict": rule}))
+            }
+            Action::Undo { key, since, until } => post(
+                "undo",
+                json!({"key": key, "since": {"seq": since.seq}, "until": {"seq": until.seq}}),
+            ),
+            Action::Snapshot(label) => post("snapshots", json!({"name": label})),
+            Action::RestoreSnapshot { label, target } => post(
+                &format!("snapshots/{label}/restore"),
+                json!({"target": target}),
+            ),
+            Action::Backup(label) => post("backups", json!({"name": label})),
+            Action::RestoreBackup { label, target } => post(
+                &format!("backups/{label}/restore"),
+                json!({"target": target}),
+            ),
+            Action::Delete { purge } => Request::new(
+                "DELETE",
+                format!("/v2/namespaces/{name}?purge={purge}"),
+                &Value::Null,
+            ),
+            Action::Undelete => post("undelete", Value::Null),
+            Action::CreateKey(key) => admin(
+                "POST",
+                "keys".to_owned(),
+                json!({"name": key, "role": "write", "namespaces": ["*"]}),
+            ),
+            Action::RotateKey(key) => admin("POST", format!("keys/{key}/rotate"), json!({})),
+            Action::RevokeKey(key) => admin("DELETE", format!("keys/{key}"), Value::Null),
+            Action::SetReadOnly(on) => admin(
+                "PUT",
+                format!("namespaces/{name}/status"),
+                json!({"status": if *on { "read_only" } else { "active" }}),
+            ),
+        })
+    }
+}
+
+/// The attributes of an edit as JSON, with the id if there is one.
+fn object(id: Option<u64>, edit: &Edit) -> Value {
+    let mut object: Map<String, Value> = match edit {
+        Edit::Upsert(fields) => fields
+            .iter()
+            .map(|(name, value)| ((*name).to_owned(), json!(value)))
+            .collect(),
+        Edit::Patch(patch) => patch
+            .iter()
+            .map(|(name, value)| ((*name).to_owned(), json!(value)))
+            .collect(),
+        Edit::Delete | Edit::SoftDelete | Edit::Restore => Map::new(),
+    };
+    object.extend(id.map(|id| ("id".to_owned(), json!(id))));
+    Value::Object(object)
+}
+
+fn rows_body(edits: &[(u64, Edit)]) -> Value {
+    let mut body: BTreeMap<&str, Vec<Value>> = BTreeMap::new();
+    for (id, edit) in edits {
+        let (field, item) = match edit {
+            Edit::Upsert(_) => ("upsert_rows", object(Some(*id), edit)),
+            Edit::Patch(_) => ("patch_rows", object(Some(*id), edit)),
+            Edit::Delete => ("deletes", json!(id)),
+            Edit::SoftDelete | Edit::Restore => panic!("only a batch has {edit:?}"),
+        };
+        body.entry(field).or_default().push(item);
+    }
+    json!(body)
+}
+
+fn batch_body(edits: &[(u64, Edit)]) -> Value {
+    let operation = |(id, edit): &(u64, Edit)| match edit {
+        Edit::Upsert(_) => json!({"op": "upsert", "id": id, "metadata": object(None, edit)}),
+        Edit::Patch(_) => {
+            json!({"op": "update_metadata", "id": id, "metadata": object(None, edit)})
+        }
+        Edit::Delete => json!({"op": "delete", "id": id}),
+        Edit::SoftDelete => json!({"op": "soft_delete", "id": id}),
+        Edit::Restore => json!({"op": "restore", "id": id}),
+    };
+    json!({"operations": edits.iter().map(operation).collect::<Value>()})
+}
+
+fn ndjson(edits: &[(u64, Edit)]) -> String {
+    let lines = edits.iter().map(|(id, edit)| object(Some(*id), edit));
+    lines.map(|line| line.to_string() + "\n").collect()
+}
