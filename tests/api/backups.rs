@@ -1,5 +1,7 @@
 //! Backups: sharing of files, verification, restores, and the schedule.
 
+mod races;
+
 use elacsym::engine::EngineOptions;
 use elacsym::store::Bucket;
 use serde_json::{Value, json};

@@ -45,6 +45,13 @@ impl Checkpoint {
         }
     }
 
+    /// The position after which a log can start from it. The segments may come from merges that were claimed after `seq`, and
+    /// the new log must not repeat their claims.
+    pub fn fork_seq(&self) -> WalSeq {
+        let claims = self.segments.iter().map(|segment| segment.id.claim);
+        claims.fold(self.seq, WalSeq::max)
+    }
+
     /// All objects that it references.
     pub fn objects(&self) -> impl Iterator<Item = &ObjectRef> {
         self.segments.iter().flat_map(|segment| segment.objects())
@@ -146,6 +153,10 @@ impl State {
         self.schema = Arc::clone(&checkpoint.schema);
         self.config.clone_from(&checkpoint.config);
         self.segments.clone_from(&checkpoint.segments);
+        // Earlier versions ignored `fork_seq`, and left such logs to the reaper.
+        if checkpoint.fork_seq() > self.seq {
+            self.renumber_segments();
+        }
         self.parent = parent.cloned();
         self.reset();
         if parent.is_some() {
@@ -201,20 +212,20 @@ impl State {
             next_attr_id: checkpoint.schema.next_attr_id.max(self.schema.next_attr_id),
             ..NamespaceSchema::clone(&checkpoint.schema)
         });
-        let claim = self.seq;
-        let renumbered = checkpoint
-            .segments
-            .iter()
-            .zip(0..)
-            .map(|(segment, n)| Segment {
-                id: SegmentId { claim, n },
-                ..Segment::clone(segment)
-            });
-        self.segments = renumbered.map(Arc::new).collect();
+        self.segments.clone_from(&checkpoint.segments);
+        self.renumber_segments();
         self.claims.clear();
         self.merging.clear();
         self.reset();
         ApplyOutcome::Effective
+    }
+
+    /// Gives all segments ids under this entry.
+    fn renumber_segments(&mut self) {
+        let claim = self.seq;
+        for (segment, n) in self.segments.iter_mut().zip(0..) {
+            Arc::make_mut(segment).id = SegmentId { claim, n };
+        }
     }
 
     /// Leaves no tail: the segments hold everything up to this entry.

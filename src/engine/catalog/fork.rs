@@ -193,12 +193,16 @@ impl Fork {
         parent: Option<Parent>,
     ) -> Result<Log> {
         let shared = &self.catalog.shared;
+        let seq = checkpoint.fork_seq();
         let entry = Entry::Fork {
             rotation: shared.options.rotation,
             parent,
-            checkpoint: checkpoint.clone(),
+            checkpoint: Checkpoint {
+                seq,
+                ..checkpoint.clone()
+            },
         };
-        let log = begin_log(&shared.wal(self.id), checkpoint.seq, entry).await?;
+        let log = begin_log(&shared.wal(self.id), seq, entry).await?;
         maintain::create_manifest(shared, self.id, &log.state).await?;
         Ok(log)
     }
