@@ -17,6 +17,7 @@ pub mod merge;
 pub mod naming;
 pub mod pick;
 pub mod probe;
+mod receipt;
 pub mod segment;
 pub mod settings;
 pub mod state;

@@ -6,6 +6,7 @@
 pub(crate) mod backup;
 mod copy;
 mod merge;
+mod receipts;
 mod remote;
 mod replay;
 mod source;

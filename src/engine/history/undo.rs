@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use futures::stream::TryStreamExt;
 
+use super::receipts::void_receipts;
 use super::replay::{self, Replay, Step, edits, is_too_early};
 use super::{COMMIT_BYTES, Commits, TRIES_MAX, check_running, commit_share, reserve};
 use crate::error::{Code, Error, ErrorKind, Result};
@@ -142,6 +143,9 @@ impl Run<'_> {
     async fn run(mut self, newest: WalSeq, report: &mut UndoReport) -> Result<()> {
         let documents = self.find_documents(newest).await?;
         report.rows_matched = documents.len() as u64;
+        if !self.request.dry_run && !documents.is_empty() {
+            void_receipts(self.namespace, self.request.key.as_ref(), &self.range).await?;
+        }
         let (schema, usual) = (
             Arc::clone(&self.namespace.view().schema),
             read::document_bytes(&self.start),

@@ -63,7 +63,7 @@ pub(super) async fn commit_group(
         let doubtful = |disposition: &Disposition| {
             matches!(
                 disposition,
-                Disposition::Refused(_) | Disposition::Unchanged(_)
+                Disposition::Refused(_) | Disposition::Unchanged(_) | Disposition::Repeats(_)
             )
         };
         if !caught_up && dispositions.iter().any(doubtful) {

@@ -194,6 +194,7 @@ impl<'a> Draft<'a> {
         let Some((seq, keyed)) = in_log.into_iter().find(|(_, keyed)| keyed.key == wanted) else {
             return Ok(None);
         };
+        self.state.check_receipt(*seq, keyed)?;
         check_body(keyed, body)?;
         Ok(Some(Disposition::Repeats(WriteOutcome {
             seq: *seq,

@@ -246,10 +246,14 @@ fn refusal(status: u16, answer: &Value) -> Error {
         message => message.to_owned(),
     };
     let is = |code: Code| answer["type"] == code.name();
-    let code = [Code::RateLimited, Code::QuotaExceeded]
-        .into_iter()
-        .find(|code| is(*code))
-        .unwrap_or(Code::ServerRefused);
+    let code = [
+        Code::RateLimited,
+        Code::QuotaExceeded,
+        Code::IdempotencyKeyReused,
+    ]
+    .into_iter()
+    .find(|code| is(*code))
+    .unwrap_or(Code::ServerRefused);
     let kind = match status {
         404 => ErrorKind::NotFound,
         401 | 403 => ErrorKind::Unauthenticated,

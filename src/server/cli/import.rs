@@ -208,19 +208,17 @@ async fn one(
     let facts = facts.map_err(|error| unreadable(&input.path, error))?;
     let is_file = facts.is_file();
     let path = format!("/v1/namespaces/{name}/bulk?{}", parameters(input, args)?);
-    let attempt = match is_file && !args.dry_run {
-        true => Some(Attempt::begin(name, &path, &input.path, &facts)),
-        false => None,
-    };
-    let mut headers = Vec::new();
-    if let Some(compression) = input.compression {
-        headers.push(("content-encoding", compression));
-    }
-    if let Some(attempt) = &attempt {
-        headers.push(("idempotency-key", attempt.key.as_str()));
-    }
+    let mut attempt =
+        (is_file && !args.dry_run).then(|| Attempt::begin(name, &path, &input.path, &facts));
     let (mut file, mut backoff_ms) = (Some(file), BACKOFF_MS);
     let answer = loop {
+        let mut headers = Vec::new();
+        if let Some(compression) = input.compression {
+            headers.push(("content-encoding", compression));
+        }
+        if let Some(attempt) = &attempt {
+            headers.push(("idempotency-key", attempt.key.as_str()));
+        }
         let file = match file.take() {
             Some(file) => file,
             None => open(&input.path).await?,
@@ -229,6 +227,16 @@ async fn one(
         let body = frames(file, bar.clone(), input.compression.is_none());
         let answer = client.send("POST", &path, &headers, Some(body)).await;
         bar.finish_and_clear();
+        let is_void = |error: &Error| error.code() == Code::IdempotencyKeyReused;
+        if answer.as_ref().is_err_and(is_void)
+            && let Some(resumed) = attempt.take_if(|attempt| attempt.is_resumed)
+        {
+            eprintln!(
+                "elacsym: the interrupted import of {shown} may have been taken back; loading all rows"
+            );
+            attempt = Some(Attempt::new(resumed.note));
+            continue;
+        }
         match answer {
             // The idempotency key lets the server skip pieces it already has.
             Err(error)
@@ -244,10 +252,16 @@ async fn one(
         }
     };
     let answer = answer.map_err(|error| error.within(&format!("`{shown}`")))?;
+    report(&shown, name, &answer, args);
     if let Some(attempt) = attempt {
+        let n_repeated = answer["rows_repeated"].as_u64().unwrap_or_default();
+        if attempt.is_resumed && n_repeated > 0 && !args.json {
+            eprintln!(
+                "  {n_repeated} of them are from an interrupted import and were not written again: repeat the command to write all"
+            );
+        }
         attempt.end();
     }
-    report(&shown, name, &answer, args);
     Ok(())
 }
 
@@ -302,6 +316,8 @@ fn read_schema(path: &Path) -> Result<String> {
 struct Attempt {
     key: String,
     note: PathBuf,
+    /// Whether the key is that of an earlier run.
+    is_resumed: bool,
 }
 
 impl Attempt {
@@ -319,16 +335,25 @@ impl Attempt {
             .map(|byte| format!("{byte:02x}"))
             .collect();
         let note = std::env::temp_dir().join(format!("elacsym-import-{digest}"));
-        let key = match std::fs::read_to_string(&note) {
-            Ok(key) if key.len() == 32 => key,
-            _ => {
-                let key = format!("{:032x}", OsEntropy.next_u128());
-                // Best effort: without the key, a rerun just upserts the same documents again.
-                let _ = std::fs::write(&note, &key);
-                key
-            }
-        };
-        Self { key, note }
+        match std::fs::read_to_string(&note) {
+            Ok(key) if key.len() == 32 => Self {
+                key,
+                note,
+                is_resumed: true,
+            },
+            _ => Self::new(note),
+        }
+    }
+
+    fn new(note: PathBuf) -> Self {
+        let key = format!("{:032x}", OsEntropy.next_u128());
+        // Best effort: without the key, a rerun just upserts the same documents again.
+        let _ = std::fs::write(&note, &key);
+        Self {
+            key,
+            note,
+            is_resumed: false,
+        }
     }
 
     fn end(self) {

@@ -1,0 +1,61 @@
+//! Receipts of keyed requests, which stop standing for their writes after a restore or an undo.
+//!
+//! Such a request is neither repeated nor applied again: its write may be gone, or may be part of the restored documents. The
+//! receipts stay in the state, so that all versions derive the same manifests.
+
+use std::collections::BTreeSet;
+
+use super::State;
+use super::entry::{Id16, KeyedRequest};
+use crate::error::{Code, Error, ErrorKind, Result};
+use crate::types::WalSeq;
+
+/// The `body` of a receipt that voids the earlier one of its key. To earlier versions it is another body, so they refuse too.
+const VOID_BODY: Id16 = Id16(u128::MAX);
+
+impl KeyedRequest {
+    /// The receipt that voids the earlier one of `key`.
+    pub fn void(key: Id16) -> Self {
+        Self {
+            key,
+            body: VOID_BODY,
+            rows_upserted: None,
+            rows_patched: None,
+            rows_deleted: None,
+            rows_remaining: false,
+            bytes_written: 0,
+        }
+    }
+}
+
+impl State {
+    /// Checks that the newest receipt of a key, from position `seq`, stands for its write. Errors: `Malformed`.
+    pub fn check_receipt(&self, seq: WalSeq, receipt: &KeyedRequest) -> Result<()> {
+        let cause = if receipt.body == VOID_BODY {
+            format!("an undo at {seq}")
+        } else if seq < self.reset_seq() {
+            format!("a restore at {}", self.reset_seq())
+        } else {
+            return Ok(());
+        };
+        Err(Error::new(
+            ErrorKind::Malformed,
+            Code::IdempotencyKeyReused,
+            format!(
+                "this `Idempotency-Key` was used before {cause}, which may have taken its write back: use a new key to write again"
+            ),
+        ))
+    }
+
+    /// The positions and keys of the receipts that stand for their writes, newest first.
+    pub fn standing_receipts(&self) -> impl Iterator<Item = (WalSeq, Id16)> {
+        let mut seen = BTreeSet::new();
+        self.keyed
+            .iter()
+            .rev()
+            .filter(move |(seq, receipt)| {
+                seen.insert(receipt.key) && self.check_receipt(*seq, receipt).is_ok()
+            })
+            .map(|(seq, receipt)| (*seq, receipt.key))
+    }
+}

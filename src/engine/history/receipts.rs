@@ -1,0 +1,81 @@
+//! Voids the receipts of the keyed requests that an undo takes back, so that no repeat reports them as written.
+
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use crate::error::Result;
+use crate::lsm::Entry;
+use crate::lsm::entry::{KeyedRequest, WriteEntry};
+use crate::maintain;
+use crate::namespace::{Namespace, not_retained};
+use crate::types::WalSeq;
+use crate::wal::SlotReader;
+
+/// Voids the receipts of the commits in `range` that the API key `author` took part in, or of all. Call it before the undo
+/// writes, so that a crash leaves none standing.
+///
+/// Errors: `Gone` if the log does not reach back far enough; as `write`. Cancel safe when run on its own task.
+pub(super) async fn void_receipts(
+    namespace: &Arc<Namespace>,
+    author: Option<&Arc<str>>,
+    range: &RangeInclusive<WalSeq>,
+) -> Result<()> {
+    let state = Arc::clone(&namespace.view().state);
+    let standing = state.standing_receipts();
+    let mut receipts: Vec<_> = standing.filter(|(seq, _)| seq >= range.start()).collect();
+    let Some(&(last, _)) = receipts.first() else {
+        return Ok(());
+    };
+    let selected = selected_writes(namespace, author, range, last).await?;
+    receipts.retain(|(seq, _)| selected.contains(seq));
+    if receipts.is_empty() {
+        return Ok(());
+    }
+    let voided = maintain::commit_with(namespace, |state, batch| {
+        maintain::check_writable(namespace, state)?;
+        let keyed = receipts.iter().map(|(_, key)| KeyedRequest::void(*key));
+        Ok(Some(Entry::Write(WriteEntry {
+            batch,
+            keyed: keyed.collect(),
+            schema: None,
+            authors: Vec::new(),
+        })))
+    });
+    voided.await.map(drop)
+}
+
+/// The positions up to `last` of the write entries that `author` and `range` select.
+async fn selected_writes(
+    namespace: &Namespace,
+    author: Option<&Arc<str>>,
+    range: &RangeInclusive<WalSeq>,
+    last: WalSeq,
+) -> Result<BTreeSet<WalSeq>> {
+    let (wal, view, first) = (&namespace.wal, namespace.view(), *range.start());
+    let gone = || not_retained(&namespace.name, first, view.seq);
+    let before = wal.last_slot(&view.state, |header| header.seq < first);
+    let before = before.await?.ok_or_else(gone)?;
+    let (mut slots, mut seq) = (SlotReader::after(wal.clone(), before), before.seq);
+    // The receipt of a bulk load follows its segment, possibly after the end of the range.
+    let (mut selected, mut awaits_receipt) = (BTreeSet::new(), false);
+    while seq < last && (seq < *range.end() || awaits_receipt) {
+        let slot = slots.next(last).await?.ok_or_else(gone)?;
+        seq = slot.header.seq;
+        match &slot.entry {
+            Entry::Flush { claim, .. } => {
+                awaits_receipt = claim.next() == seq && range.contains(&seq);
+            }
+            Entry::Write(write) => {
+                let is_receipt = slot.effects.is_empty() && std::mem::take(&mut awaits_receipt);
+                let is_author =
+                    |key: &Arc<str>| write.authors.iter().any(|known| known.key == *key);
+                if (is_receipt || range.contains(&seq)) && author.is_none_or(is_author) {
+                    selected.insert(seq);
+                }
+            }
+            _ => {}
+        }
+    }
+    Ok(selected)
+}
