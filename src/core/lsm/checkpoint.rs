@@ -135,6 +135,18 @@ impl State {
             .all(|object| own.contains(object.path.as_str()))
     }
 
+    /// Whether the segments still hold the contents of a checkpoint of this log, whatever was merged or indexed since.
+    ///
+    /// Their documents change only with `flushed_seq`. A bulk load raises it to its claim, which precedes its rows, so at the
+    /// checkpoint's own position only a fork or a restore is known to be included.
+    pub fn is_unchanged_since(&self, checkpoint: &Checkpoint) -> bool {
+        let is_included = self.flushed_seq < checkpoint.seq
+            || (self.flushed_seq == checkpoint.seq && self.reset_at == Some(checkpoint.seq));
+        is_included
+            && self.schema == checkpoint.schema
+            && settings::inherited(&self.config) == checkpoint.config
+    }
+
     /// Whether the objects of a restore are guaranteed to exist.
     pub fn can_restore(&self, source: RestoreSource) -> bool {
         match source {

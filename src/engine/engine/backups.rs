@@ -5,8 +5,9 @@ use std::sync::Arc;
 use super::Engine;
 use crate::error::{Code, Result};
 use crate::format::backup::Backup;
-use crate::history::backup::{BackupReport, Repository};
+use crate::history::backup::{BackupList, BackupReport, Repository};
 use crate::history::{self, Access, CopyReport, Source};
+use crate::maintain;
 use crate::runtime::clock::within_ms;
 use crate::telemetry::metrics::BackupOperation;
 use crate::types::id::validate_name;
@@ -38,22 +39,32 @@ impl Engine {
             let repository = Arc::new(self.repository(name, url, Access::Write).await?);
             let create = |namespace| {
                 let (repository, backup) = (Arc::clone(&repository), backup.to_owned());
-                async move { repository.create(&namespace, &backup, is_full).await }
+                async move {
+                    let created = repository.create(&namespace, &backup, is_full).await;
+                    created.inspect_err(|error| maintain::consider_repair(&namespace, error))
+                }
             };
             self.with_namespace(name, create).await
         };
         self.count_backup(BackupOperation::Create, created.await)
     }
 
-    /// Lists the backups of a name, oldest first, whether or not the namespace exists. Errors: `Unavailable`; `Corrupted`.
+    /// Lists the readable backups of a name, oldest first, whether or not the namespace exists. Errors: `Unavailable`.
     pub async fn backups(
         &self,
         name: &NamespaceName,
         url: Option<&str>,
     ) -> Result<Vec<(String, Backup)>> {
+        Ok(self.backup_list(name, url).await?.backups)
+    }
+
+    /// Like `backups`, and names the unreadable ones.
+    pub async fn backup_list(&self, name: &NamespaceName, url: Option<&str>) -> Result<BackupList> {
         match self.repository(name, url, Access::Read).await {
             // The default directory appears with the first backup.
-            Err(error) if url.is_none() && error.code() == Code::ObjectNotFound => Ok(Vec::new()),
+            Err(error) if url.is_none() && error.code() == Code::ObjectNotFound => {
+                Ok(BackupList::default())
+            }
             repository => repository?.list().await,
         }
     }
@@ -206,10 +217,14 @@ impl Engine {
                 .peek(name)
                 .await?
                 .ok_or_else(|| crate::namespace::not_found(name))?;
-            let seq = namespace.current_view().await?.seq;
-            let is_done = scheduled.last().is_some_and(|(last, of)| {
-                last == backup || (of.namespace, of.seq) == (namespace.id(), seq)
-            });
+            let is_done = match scheduled.last() {
+                None => false,
+                Some((last, _)) if last == backup => true,
+                Some((last, _)) => {
+                    let repository = self.repository(name, None, Access::Read).await?;
+                    repository.is_current(last, &namespace).await?
+                }
+            };
             Ok((scheduled, is_done))
         };
         let (scheduled, is_done) = look.await.inspect_err(|error| {

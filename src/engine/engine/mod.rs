@@ -38,7 +38,7 @@ pub use self::finder::{AttendOutcome, OpenTail, UnflushedTail};
 pub use self::operations::{Operation, OperationOutcome, Report};
 pub use crate::catalog::ReapReport;
 pub use crate::format::backup::Backup;
-pub use crate::history::backup::BackupReport;
+pub use crate::history::backup::{BackupList, BackupReport};
 pub use crate::history::{
     Commits, CopyReport, Location, Merge, MergeReport, OnConflict, Undo, UndoReport, Version,
     Versions,

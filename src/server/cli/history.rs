@@ -163,7 +163,9 @@ pub(super) fn backup(args: &BackupArgs) -> Result<()> {
             })
         }
         BackupCommand::List(repository) => with_client(&repository.of.server, async |client| {
-            print_each(&repository.list(client).await?)
+            let listed = repository.list(client).await?;
+            print_each(&listed["backups"])?;
+            check_readable(&listed, "delete them, or repair their records")
         }),
         BackupCommand::Verify { repository, name } => {
             with_client(&repository.of.server, async |client| {
@@ -252,10 +254,8 @@ impl Repository {
     }
 
     async fn list(&self, client: &Client) -> Result<Value> {
-        Ok(client
-            .ask("GET", &(self.of.path("backups")? + &self.query()), None)
-            .await?["backups"]
-            .take())
+        let path = self.of.path("backups")? + &self.query();
+        client.ask("GET", &path, None).await
     }
 
     /// The path of a backup, or of the newest.
@@ -264,7 +264,8 @@ impl Repository {
             Some(name) => name.to_owned(),
             None => {
                 let listed = self.list(client).await?;
-                let newest = listed
+                check_readable(&listed, "the newest may be among them, so name a backup")?;
+                let newest = listed["backups"]
                     .as_array()
                     .and_then(|all| all.last()?["name"].as_str());
                 let message = format!(
@@ -278,6 +279,16 @@ impl Repository {
         };
         validate_name("backup", &name)?;
         self.of.path(&format!("backups/{name}"))
+    }
+}
+
+/// Fails if a listing of backups names unreadable ones.
+fn check_readable(listed: &Value, advice: &str) -> Result<()> {
+    match listed.get("unreadable") {
+        Some(names) => Err(Error::corrupted(format!(
+            "the backups {names} cannot be read: {advice}"
+        ))),
+        None => Ok(()),
     }
 }
 

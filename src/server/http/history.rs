@@ -192,12 +192,11 @@ pub(super) async fn backups(
     Namespace(name): Namespace,
     parameters: Parameters,
 ) -> Answer {
-    let backups = state
-        .engine
-        .backups(&name, destination(&caller, parameters)?.as_deref())
-        .await?;
+    let url = destination(&caller, parameters)?;
+    let list = state.engine.backup_list(&name, url.as_deref()).await?;
     Ok(Json(Backups {
-        backups: backups.into_iter().map(Into::into).collect(),
+        backups: list.backups.into_iter().map(Into::into).collect(),
+        unreadable: (!list.unreadable.is_empty()).then_some(list.unreadable),
     })
     .into_response())
 }

@@ -8,12 +8,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures::stream::{self, StreamExt, TryStreamExt};
+use futures::stream::{self, StreamExt};
+use parking_lot::Mutex;
 
-use super::source::{Capture, Restarts, Source, Transfer, content_of, for_files, lost, read_file};
+use super::source::{
+    Capture, Content, Restarts, Source, Transfer, content_of, for_files, lost, read_file,
+};
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::format::backup::{Backup, BackupKeys, BackupManifest};
 use crate::format::record;
+use crate::lsm::Checkpoint;
 use crate::lsm::entry::Id16;
 use crate::namespace::{Namespace, NodeState, is_missing};
 use crate::store::{Bucket, Ownership, create_once, read_decoded};
@@ -35,6 +39,15 @@ pub struct BackupReport {
     pub copied_files: u64,
     /// The size of those files.
     pub copied_bytes: u64,
+}
+
+/// The records of a namespace name in one bucket.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct BackupList {
+    /// The backups, oldest first.
+    pub backups: Vec<(String, Backup)>,
+    /// The names whose records are corrupt or of an unknown format.
+    pub unreadable: Vec<String>,
 }
 
 /// The backups of one namespace name in one bucket.
@@ -60,25 +73,46 @@ impl Repository {
         }
     }
 
-    /// Lists the backups, oldest first. Errors: `Unavailable`; `Corrupted` naming a record.
-    pub(crate) async fn list(&self) -> Result<Vec<(String, Backup)>> {
+    /// Lists the records. Errors: `Unavailable`.
+    pub(crate) async fn list(&self) -> Result<BackupList> {
         let prefix = self.keys.records();
         let listed = self.bucket.list(&prefix, None, None).await?;
         let names: Vec<String> = listed
             .iter()
             .filter_map(|object| Some(object.key.strip_prefix(&prefix)?.to_owned()))
             .collect();
-        let read = |name: String| async move {
-            Ok::<_, Error>(self.record(&name).await?.map(|backup| (name, backup)))
+        let read = |name: String| async move { (self.record(&name).await, name) };
+        let mut records = stream::iter(names).map(read).buffered(REQUESTS_AT_ONCE);
+        let mut list = BackupList::default();
+        while let Some((record, name)) = records.next().await {
+            match record {
+                Ok(backup) => list.backups.extend(backup.map(|backup| (name, backup))),
+                Err(error) if is_unusable(&error) => list.unreadable.push(name),
+                Err(error) => return Err(error),
+            }
+        }
+        list.backups
+            .sort_by_key(|(_, backup)| (backup.created_at, backup.seq));
+        Ok(list)
+    }
+
+    /// Whether a backup has the documents, schema and settings that a namespace has now. Errors: `NotFound`, `Unavailable`.
+    pub(crate) async fn is_current(&self, name: &str, namespace: &Arc<Namespace>) -> Result<bool> {
+        let Some((backup, capture)) = self.open_if_usable(name).await? else {
+            return Ok(false);
         };
-        let found: Vec<_> = stream::iter(names)
-            .map(read)
-            .buffered(REQUESTS_AT_ONCE)
-            .try_collect()
-            .await?;
-        let mut backups: Vec<(String, Backup)> = found.into_iter().flatten().collect();
-        backups.sort_by_key(|(_, backup)| (backup.created_at, backup.seq));
-        Ok(backups)
+        let view = namespace.current_view().await?;
+        Ok(backup.namespace == namespace.id()
+            && view.first_unflushed().is_none()
+            && view.state.is_unchanged_since(&capture.checkpoint))
+    }
+
+    /// Opens a backup unless it is damaged or gone, which must not prevent the next one.
+    async fn open_if_usable(&self, name: &str) -> Result<Option<(Backup, Capture)>> {
+        match self.open(name).await {
+            Err(error) if is_unusable(&error) => Ok(None),
+            opened => opened.map(Some),
+        }
     }
 
     async fn record(&self, name: &str) -> Result<Option<Backup>> {
@@ -147,7 +181,7 @@ impl Repository {
         }
     }
 
-    /// Creates a backup. Unless `is_full`, it shares the files of the previous one.
+    /// Creates a backup. Unless `is_full`, it shares the intact files of the previous one.
     ///
     /// Errors: `Conflict` if the name is taken; `NotFound`, `Corrupted`, `Unavailable`; `OutcomeUnknown` if the whole backup may
     /// exist. Cancel safe when run on its own task.
@@ -203,6 +237,10 @@ impl Repository {
         loop {
             let (capture, created_at) =
                 (source.capture(&self.shared).await?, self.shared.clock.now());
+            if base.is_some() {
+                self.verify_shared(&mut transfer, &capture.checkpoint)
+                    .await?;
+            }
             let (id, mut numbers) = (Id16(self.shared.entropy.next_u128()), 0..);
             let checkpoint = transfer.plan(&capture.checkpoint, |file| {
                 self.keys
@@ -255,39 +293,51 @@ impl Repository {
         }
     }
 
-    /// The files of the newest backup that exist with the right size, and the id of its manifest.
+    /// The files of the newest backup, not yet verified, and the id of its manifest.
     async fn previous(&self) -> Result<(Transfer, Option<Id16>)> {
-        let newest = async {
-            let Some((name, _)) = self.list().await?.pop() else {
-                return Ok(None);
-            };
-            self.open(&name).await.map(Some)
-        };
         let mut transfer = Transfer::default();
-        let (backup, capture) = match newest.await {
-            Ok(Some(newest)) => newest,
-            Err(error)
-                if error.kind() == ErrorKind::Unavailable
-                    && error.code() != Code::UnknownFormat =>
-            {
-                return Err(error);
-            }
-            // A damaged backup must not prevent the next one.
-            Ok(None) | Err(_) => return Ok((transfer, None)),
+        let Some((name, _)) = self.list().await?.backups.pop() else {
+            return Ok((transfer, None));
         };
-        let listed = self.bucket.list(&self.keys.files(), None, None).await?;
-        let sizes: BTreeMap<&str, u64> = listed
-            .iter()
-            .map(|object| (object.key.as_str(), object.size_bytes))
-            .collect();
-        let intact = capture
-            .checkpoint
-            .objects()
-            .filter(|file| sizes.get(file.path.as_str()) == Some(&file.bytes));
+        let Some((backup, capture)) = self.open_if_usable(&name).await? else {
+            return Ok((transfer, None));
+        };
+        let files = capture.checkpoint.objects();
         transfer
             .present
-            .extend(intact.map(|file| (content_of(file), file.path.clone())));
+            .extend(files.map(|file| (content_of(file), file.path.clone())));
         Ok((transfer, Some(backup.manifest)))
+    }
+
+    /// Verifies the present files that a checkpoint would share, and forgets the damaged ones, which are then copied again.
+    async fn verify_shared(&self, transfer: &mut Transfer, checkpoint: &Checkpoint) -> Result<()> {
+        let copy_of = |file: &ObjectRef| {
+            Some(ObjectRef {
+                path: transfer.present.get(&content_of(file))?.clone(),
+                ..file.clone()
+            })
+        };
+        let copies: Vec<ObjectRef> = checkpoint.objects().filter_map(copy_of).collect();
+        let damaged = Mutex::new(Vec::new());
+        for_files(&self.shared, &copies, &mut Vec::new(), |file| {
+            self.note_if_damaged(file, &damaged)
+        })
+        .await?;
+        for content in damaged.into_inner() {
+            transfer.present.remove(&content);
+        }
+        Ok(())
+    }
+
+    async fn note_if_damaged(&self, file: &ObjectRef, damaged: &Mutex<Vec<Content>>) -> Result<()> {
+        match self.verify_file(file).await {
+            Err(error) if error.kind() == ErrorKind::Corrupted => {
+                tracing::warn!(namespace = %self.namespace, error = %error.chain(), "file of an earlier backup is unreadable, copying it again");
+                damaged.lock().push(content_of(file));
+                Ok(())
+            }
+            verified => verified,
+        }
     }
 
     async fn commit(&self, name: &str, backup: &Backup) -> Result<()> {
@@ -368,4 +418,10 @@ impl Repository {
             ),
         )
     }
+}
+
+/// Whether an error concerns a backup rather than access to its bucket.
+fn is_unusable(error: &Error) -> bool {
+    matches!(error.kind(), ErrorKind::Corrupted | ErrorKind::NotFound)
+        || error.code() == Code::UnknownFormat
 }

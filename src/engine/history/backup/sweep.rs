@@ -60,9 +60,13 @@ impl Repository {
             GetOutcome::Missing { store_date } => store_date,
         };
         let now = now.unwrap_or_else(|| self.shared.clock.now());
-        let named: BTreeSet<String> = self
-            .list()
-            .await?
+        let records = self.list().await?;
+        // An unreadable record may name any manifest, and may still be repaired.
+        if !records.unreadable.is_empty() {
+            return Ok(listed.into_iter().map(|manifest| manifest.key).collect());
+        }
+        let named: BTreeSet<String> = records
+            .backups
             .iter()
             .map(|(_, backup)| self.keys.manifest(backup.manifest))
             .collect();

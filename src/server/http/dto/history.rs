@@ -218,6 +218,9 @@ pub(in crate::http) struct Snapshots {
 pub(in crate::http) struct Backups {
     /// The backups, oldest first.
     pub(in crate::http) backups: Vec<CheckpointView>,
+    /// The names of backups whose records cannot be read; absent if there are none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::http) unreadable: Option<Vec<String>>,
 }
 
 /// A backup that was created or verified.
