@@ -96,6 +96,7 @@ impl Engine {
     /// nothing local is durable.
     pub fn close_idle(&self, idle_ms: u64) -> u64 {
         self.shared.past.expire(self.shared.clock.monotonic_ms());
+        self.shared.memory_indexes.release_unused();
         self.catalog.close_idle(idle_ms)
     }
 

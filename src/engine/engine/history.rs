@@ -154,9 +154,16 @@ impl Engine {
         };
         let merged = async {
             let branch = self.live(&request.from).await?;
-            let merge = |source| {
+            let merge = |source: Arc<Namespace>| {
                 let (branch, request) = (Arc::clone(&branch), request.clone());
-                async move { history::merge(&source, &branch, &request).await }
+                async move {
+                    let run = || history::merge(&source, &branch, &request);
+                    let merged = source.shared.with_memory_indexes(run).await;
+                    merged.inspect_err(|error| {
+                        maintain::consider_repair(&source, error);
+                        maintain::consider_repair(&branch, error);
+                    })
+                }
             };
             self.with_namespace(name, merge).await
         };
@@ -165,12 +172,15 @@ impl Engine {
 
     /// Takes back writes and keeps later ones. Errors: `Gone` if the log does not reach back far enough; as `write`.
     pub async fn undo(&self, name: &NamespaceName, request: &Undo) -> Result<UndoReport> {
-        let undo = |namespace| {
+        let undo = |namespace: Arc<Namespace>| {
             let request = Undo {
                 author: self.author(request.author.as_ref()),
                 ..request.clone()
             };
-            async move { history::undo(&namespace, &request).await }
+            async move {
+                let run = || history::undo(&namespace, &request);
+                namespace.shared.with_memory_indexes(run).await
+            }
         };
         self.count(
             HistoryOperation::Undo,
@@ -190,8 +200,9 @@ impl Engine {
     ) -> Result<Versions> {
         let _permit = self.shared.admission.acquire(name).await?;
         let namespace = self.live(name).await?;
+        let run = || history::versions(&namespace, id, since, limit);
         self.shared
-            .inspect_damage(Box::pin(history::versions(&namespace, id, since, limit)).await)
+            .inspect_damage(self.shared.with_memory_indexes(run).await)
     }
 
     /// Opens the namespace that has a name now.

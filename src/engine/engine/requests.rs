@@ -126,8 +126,14 @@ impl Engine {
                 .shared
                 .inspect_damage(found)?
                 .ok_or_else(|| not_found(name))?;
-            let response = runner.run(&found.namespace, found.opened).await;
-            Attempt::of(found.namespace, self.shared.inspect_damage(response))
+            let (namespace, mut opened) = (found.namespace, found.opened);
+            let response = if request.as_of.is_some() || request.since.is_some() {
+                let run = || runner.run(&namespace, opened.take());
+                self.shared.with_memory_indexes(run).await
+            } else {
+                runner.run(&namespace, opened).await
+            };
+            Attempt::of(namespace, self.shared.inspect_damage(response))
         };
         let response = async {
             let _permit = Span::child("admission")

@@ -35,6 +35,7 @@ impl Namespace {
     /// Objects are created before any state references them and deleted only after none does, so a missing object that a later
     /// state references is lost. Errors: as `refresh`. Cancel safe.
     pub(crate) async fn diagnose_missing(&self, error: Error) -> Result<MissingObject> {
+        self.shared.memory_indexes.note(&error);
         let newest = self.refresh().await?;
         Ok(classify_missing(error, &newest))
     }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures::FutureExt;
 use parking_lot::Mutex;
 
 use super::handle::Namespace;
@@ -234,28 +235,52 @@ impl Namespace {
             .find(|snapshot| snapshot.seq == seq);
         // A view that was replayed to a snapshot's position may use older segments, which the snapshot does not hold.
         let is_held = |view: &Arc<View>| {
-            snapshot.is_none_or(|snapshot| view.state.slot_of(snapshot.manifest).is_some())
+            snapshot.is_none_or(|snapshot| {
+                view.state.slot_of(snapshot.manifest).is_some()
+                    && !self.shared.memory_indexes.has_suspect(&view.state)
+            })
         };
         if let Some(view) = self.shared.past.get(self.id(), seq, now).filter(is_held) {
             return Ok(view);
         }
-        let log = match snapshot {
-            Some(snapshot) => Log::flushed(Arc::new(self.snapshot_state(*snapshot).await?)),
-            None => match open_log_at(&self.shared, &self.wal, seq).await? {
-                Some(past) if !past.from_start || self.current_view().await?.state.floor == 0 => {
-                    past.log
-                }
-                _ => {
-                    return Err(self
-                        .with_oldest(not_retained(&self.name, seq, newest.seq), &newest.state)
-                        .await);
-                }
-            },
+        if let Some(snapshot) = snapshot.copied() {
+            return self.snapshot_view(snapshot, newest).await;
+        }
+        match open_log_at(&self.shared, &self.wal, seq).await? {
+            Some(past) if !past.from_start || self.current_view().await?.state.floor == 0 => {
+                Ok(self.past_view(&past.log, &newest))
+            }
+            _ => Err(self
+                .with_oldest(not_retained(&self.name, seq, newest.seq), &newest.state)
+                .await),
+        }
+    }
+
+    /// Loads the view of a snapshot, with replacements for the index files that reads have failed on.
+    async fn snapshot_view(
+        self: &Arc<Self>,
+        snapshot: Snapshot,
+        newest: Arc<View>,
+    ) -> Result<Arc<View>> {
+        let mut state = self.snapshot_state(snapshot).await?;
+        if !self.shared.memory_indexes.has_suspect(&state) {
+            return Ok(self.past_view(&Log::flushed(Arc::new(state)), &newest));
+        }
+        // If the request times out, the next one finds the result.
+        let namespace = Arc::clone(self);
+        let rebuild = async move {
+            namespace.shared.replace_damaged_indexes(&mut state).await?;
+            Ok(namespace.past_view(&Log::flushed(Arc::new(state)), &newest))
         };
+        self.shared.run_detached(rebuild.boxed()).await
+    }
+
+    /// Builds and caches the view of a historical log.
+    fn past_view(&self, log: &Log, newest: &View) -> Arc<View> {
         self.shared.metrics.query.past_states_total.inc();
-        let view = Arc::new(View::of(&log, Some(&newest), &self.shared));
+        let view = Arc::new(View::of(log, Some(newest), &self.shared));
         self.keep_past(&view);
-        Ok(view)
+        view
     }
 
     /// Caches a view for a while.

@@ -2,6 +2,7 @@
 
 mod admission;
 mod ledger;
+mod memory_indexes;
 mod quarantine;
 mod quotas;
 mod recall_floor;
@@ -17,6 +18,7 @@ use tokio::sync::Semaphore;
 
 use self::admission::Admission;
 use self::ledger::{Ledger, LedgerLayer};
+use self::memory_indexes::{MemoryIndexLayer, MemoryIndexes};
 use self::quarantine::{Quarantine, UnreadableNamespaces};
 use self::quotas::NodeQuotas;
 use self::recall_sample::RecallSample;
@@ -98,6 +100,8 @@ pub(crate) struct NodeState {
     pub(crate) ledger: Arc<Ledger>,
     /// Historical views kept for pagination.
     pub(crate) past: PastViews,
+    /// Replacements for the damaged index files of snapshots.
+    pub(crate) memory_indexes: Arc<MemoryIndexes>,
     /// The node-wide index build permit.
     pub(crate) index_builds: Semaphore,
     /// The node-wide merge permit.
@@ -121,9 +125,13 @@ pub(crate) struct NodeState {
 impl NodeState {
     pub(crate) fn new(world: World, options: EngineOptions) -> Self {
         let ledger = Arc::<Ledger>::default();
-        let bucket: Arc<dyn Bucket> = Arc::new(LedgerLayer {
-            inner: world.bucket,
-            ledger: Arc::clone(&ledger),
+        let memory_indexes = Arc::<MemoryIndexes>::default();
+        let bucket: Arc<dyn Bucket> = Arc::new(MemoryIndexLayer {
+            inner: Arc::new(LedgerLayer {
+                inner: world.bucket,
+                ledger: Arc::clone(&ledger),
+            }),
+            indexes: Arc::clone(&memory_indexes),
         });
         let cache_metrics = world.metrics.cache.clone();
         Self {
@@ -149,6 +157,7 @@ impl NodeState {
             admission: Admission::new(&options),
             quotas: NodeQuotas::default(),
             ledger,
+            memory_indexes,
             index_builds: Semaphore::new(1),
             past: PastViews::new(options.node_tail_bytes / PAST_SHARE),
             compactions: Semaphore::new(1),

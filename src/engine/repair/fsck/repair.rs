@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use super::{CheckReport, Finding, QuarantineStatus, check};
 use crate::catalog::Catalog;
-use crate::error::Result;
+use crate::error::{Code, Result};
 use crate::format::path::{self, KeyKind, NameKey};
 use crate::format::record::{self, Genesis};
 use crate::repair::name_repair::restore_name_record;
@@ -69,6 +69,7 @@ pub(crate) async fn check_and_repair(
     .await?;
     let mut repairing = Repairer {
         catalog,
+        only,
         names: BTreeMap::new(),
         rewritten: BTreeSet::new(),
         left: BTreeSet::new(),
@@ -111,6 +112,7 @@ fn keep(found: &mut Vec<Finding>, finding: &Finding) {
 /// A repair in progress.
 struct Repairer<'a> {
     catalog: &'a Catalog,
+    only: Option<&'a NamespaceName>,
     /// Namespace names by birth record key. `None` if the record is unreadable.
     names: BTreeMap<String, Option<NamespaceName>>,
     /// Names whose advisory copies have been written.
@@ -164,24 +166,46 @@ impl Repairer<'_> {
     }
 
     async fn rebuild(&mut self, object: &str) -> Result<()> {
-        let Some(name) = self.name_of(object).await? else {
+        let names = self.users_of(object).await?;
+        if names.is_empty() {
             self.leave(
                 object,
                 "the birth record that names its namespace cannot be read",
             );
-            return Ok(());
-        };
-        match rebuild_index(self.catalog, &name, object).await {
-            Ok(true) => {
-                self.changed = true;
-                let object = object.to_owned();
-                (self.told)(&Repair::Rebuilt { object });
+        }
+        for name in names {
+            match rebuild_index(self.catalog, &name, object).await {
+                Ok(true) => {
+                    self.changed = true;
+                    let object = object.to_owned();
+                    (self.told)(&Repair::Rebuilt { object });
+                }
+                // A server or the operator repaired it meanwhile. The second check confirms that.
+                Ok(false) => self.changed = true,
+                // The file has outlived this namespace in a branch.
+                Err(error) if error.code() == Code::NamespaceNotFound => {}
+                Err(error) => self.leave(object, &error.chain()),
             }
-            // A server or the operator repaired it meanwhile. The second check confirms that.
-            Ok(false) => self.changed = true,
-            Err(error) => self.leave(object, &error.chain()),
         }
         Ok(())
+    }
+
+    /// The checked namespaces that may reference a file: its owner, and the branches that descend from it.
+    async fn users_of(&mut self, object: &str) -> Result<Vec<NamespaceName>> {
+        if let Some(only) = self.only {
+            return Ok(vec![only.clone()]);
+        }
+        let (mut pending, mut seen) = (vec![path::namespace_of(object)], BTreeSet::new());
+        let mut names = Vec::new();
+        while let Some(id) = pending.pop() {
+            if seen.insert(id) {
+                names.extend(self.name_of(&path::genesis(id)).await?);
+                let bucket = &self.catalog.shared.bucket;
+                let pins = bucket.list(&path::pin_prefix(id), None, None).await?;
+                pending.extend(pins.iter().filter_map(|pin| path::parse_pin(id, &pin.key)));
+            }
+        }
+        Ok(names)
     }
 
     async fn give_up(&mut self, object: &str) -> Result<()> {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{Checker, Finding, is_verdict};
 use crate::error::{Error, Result};
+use crate::format::path::KeyKind;
 use crate::format::references::References;
 use crate::format::{Slot, manifest, path, wal as codec};
 use crate::lsm::state::Lifecycle;
@@ -31,9 +32,18 @@ pub(super) struct Survey {
 }
 
 impl Survey {
-    /// Whether only unpinned historical states reference an object.
+    /// Whether only historical states that can do without an object reference it: unpinned ones, or any for an index file,
+    /// which servers rebuild in memory for a snapshot.
     pub(super) fn is_past(&self, object: &str) -> bool {
-        self.newest.is_some() && self.references.contains(object) && !self.needed.contains(object)
+        let is_needed = |newest: &State| match path::kind_of(object) {
+            KeyKind::Index => newest.objects().any(|file| file.path == object),
+            _ => self.needed.contains(object),
+        };
+        self.references.contains(object)
+            && self
+                .newest
+                .as_ref()
+                .is_some_and(|newest| !is_needed(newest))
     }
 
     /// Adds the manifests that `newest` holds to the needed ones. Returns `false` if one was not listed, except on the last attempt.

@@ -1,0 +1,273 @@
+//! Index files that are rebuilt in memory for snapshots.
+//!
+//! A repair commits a new index file to the newest state, but a snapshot keeps naming the old one. Once a read fails on such a
+//! file, the snapshot's views get a replacement, which lives as long as they do and is served as if it were in the store.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use parking_lot::Mutex;
+
+use super::NodeState;
+use crate::error::{Code, Error, ErrorKind, Fact, Result};
+use crate::format::path::{self, KeyKind};
+use crate::format::segment::{self as codec, RebuiltIndex, SharedClusters};
+use crate::lsm::{Segment, State};
+use crate::segment::missing;
+use crate::store::{
+    Bucket, CreateOutcome, GetOutcome, ListEntry, ObjectData, StoreError, StoreKind,
+};
+use crate::types::{NamespaceSchema, ObjectRef};
+
+/// The end of the key of a file in memory. No stored key has it.
+const SUFFIX: &str = ".memory";
+/// Failed files that are remembered. A forgotten one costs another failed attempt.
+const SUSPECTS_MAX: usize = 1_024;
+/// Repeats of one request, each for at least one more failed file.
+const REPEATS_MAX: u32 = 8;
+
+/// The index files that reads have failed on, and their replacements.
+#[derive(Debug, Default)]
+pub(crate) struct MemoryIndexes {
+    suspects: Mutex<VecDeque<String>>,
+    /// The number of suspects ever added.
+    n_noted: AtomicU64,
+    files: Mutex<Vec<(Weak<Segment>, Arc<MemoryIndex>)>>,
+}
+
+#[derive(Debug)]
+struct MemoryIndex {
+    /// The key of the file that it replaces.
+    original: String,
+    schema: Arc<NamespaceSchema>,
+    file: ObjectRef,
+    built: RebuiltIndex,
+}
+
+impl MemoryIndexes {
+    /// Remembers the index file that `error` names as corrupt or missing, if any.
+    pub(crate) fn note(&self, error: &Error) {
+        let is_damage = error.kind() == ErrorKind::Corrupted || error.code() == Code::ObjectMissing;
+        let is_index = |key: &&str| is_damage && path::kind_of(key) == KeyKind::Index;
+        let Some(key) = error.object().filter(is_index) else {
+            return;
+        };
+        let mut suspects = self.suspects.lock();
+        if !suspects.iter().any(|known| known == key) {
+            if suspects.len() == SUSPECTS_MAX {
+                suspects.pop_front();
+            }
+            suspects.push_back(key.to_owned());
+            self.n_noted.fetch_add(1, Ordering::AcqRel);
+        }
+    }
+
+    fn is_suspect(&self, segment: &Segment) -> bool {
+        self.suspects.lock().contains(&segment.index.path)
+    }
+
+    /// Whether a read has failed on an index file of a state.
+    pub(crate) fn has_suspect(&self, state: &State) -> bool {
+        let mut segments = state.segments.iter();
+        segments.any(|segment| self.is_suspect(segment))
+    }
+
+    /// Frees the files that no view uses.
+    pub(crate) fn release_unused(&self) {
+        let mut files = self.files.lock();
+        files.retain(|(user, _)| user.strong_count() > 0);
+    }
+
+    fn find(&self, is_it: impl Fn(&MemoryIndex) -> bool) -> Option<Arc<MemoryIndex>> {
+        let files = self.files.lock();
+        let mut indexes = files.iter().map(|(_, index)| index);
+        indexes.find(|index| is_it(index)).cloned()
+    }
+
+    /// Returns the segment with a replacement, which is served until that segment is dropped.
+    fn attach(&self, segment: &Segment, index: Arc<MemoryIndex>) -> Arc<Segment> {
+        let segment = Arc::new(Segment {
+            index: index.file.clone(),
+            footer: index.built.footer,
+            stats: index.built.stats.clone(),
+            unindexed: index.built.unindexed.clone(),
+            texts: Some(index.built.texts.clone()),
+            ..segment.clone()
+        });
+        self.release_unused();
+        self.files.lock().push((Arc::downgrade(&segment), index));
+        segment
+    }
+
+    /// Reads a range of a file in memory; `None` for any other key.
+    fn read(&self, key: &str, range: &Range<u64>) -> Option<GetOutcome> {
+        if !key.ends_with(SUFFIX) {
+            return None;
+        }
+        let index = self.find(|index| index.file.path == key)?;
+        let end = range.end.min(index.file.bytes);
+        let range = range.start.min(end) as usize..end as usize;
+        Some(GetOutcome::Found(ObjectData {
+            bytes: index.built.index.slice(range),
+            store_date: None,
+        }))
+    }
+}
+
+impl NodeState {
+    /// Runs a request that may read snapshots, again if it failed on an index file before it committed anything.
+    pub(crate) async fn with_memory_indexes<T, F>(
+        self: &Arc<Self>,
+        mut attempt: impl FnMut() -> F + Send,
+    ) -> Result<T>
+    where
+        F: Future<Output = Result<T>> + Send,
+    {
+        let (indexes, mut repeats) = (&self.memory_indexes, 0);
+        loop {
+            let n_noted = indexes.n_noted.load(Ordering::Acquire);
+            let error = match Box::pin(attempt()).await {
+                Err(error) => error,
+                done => return done,
+            };
+            indexes.note(&error);
+            let is_commits = |fact: &Fact| matches!(fact, Fact::Commits(_));
+            if indexes.n_noted.load(Ordering::Acquire) == n_noted
+                || repeats == REPEATS_MAX
+                || error.kind() == ErrorKind::OutcomeUnknown
+                || error.facts().iter().any(is_commits)
+            {
+                return Err(error);
+            }
+            self.note_damage(&error);
+            repeats += 1;
+        }
+    }
+
+    /// Replaces the damaged index files of a snapshot's state. The result is only for reading. Errors: `Unavailable`.
+    pub(crate) async fn replace_damaged_indexes(self: &Arc<Self>, state: &mut State) -> Result<()> {
+        // One build at a time on a node, as each takes a few times a segment's memory.
+        let turn = self.index_builds.acquire().await;
+        let _turn = turn.map_err(|_| Error::unavailable("the server is shutting down"))?;
+        for segment in &mut state.segments {
+            if !self.memory_indexes.is_suspect(segment) {
+                continue;
+            }
+            match self.replacement(segment, &state.schema).await {
+                Ok(Some(index)) => *segment = self.memory_indexes.attach(segment, index),
+                Ok(None) => {}
+                // The documents are unreadable too, which only the reads of this segment have to report.
+                Err(error)
+                    if error.kind() == ErrorKind::Corrupted
+                        || error.code() == Code::ObjectMissing =>
+                {
+                    self.note_damage(&error);
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    /// Finds or builds the replacement of a suspect index file; `None` if that file is intact.
+    async fn replacement(
+        &self,
+        segment: &Arc<Segment>,
+        schema: &Arc<NamespaceSchema>,
+    ) -> Result<Option<Arc<MemoryIndex>>> {
+        let (indexes, original) = (&self.memory_indexes, &segment.index.path);
+        let known = indexes.find(|index| index.original == *original && index.schema == *schema);
+        if known.is_some() {
+            return Ok(known);
+        }
+        if let Some(bytes) = self.bucket.get(original).await?.into_bytes() {
+            let file = segment.index.clone();
+            let is_intact = move || codec::verify_object(&file, &bytes).is_ok();
+            if self.compute.run_background(is_intact).await? {
+                indexes.suspects.lock().retain(|key| key != original);
+                return Ok(None);
+            }
+        }
+        let key = &segment.parquet.path;
+        let documents = self.bucket.get(key).await?.into_bytes();
+        let documents = documents.ok_or_else(|| missing(key))?;
+        let (segment, schema) = (Arc::clone(segment), Arc::clone(schema));
+        let build = move || {
+            let built = codec::reindex(&segment, &documents, &schema, &SharedClusters::new())?;
+            let original = segment.index.path.clone();
+            let mut file = codec::object_ref(String::new(), &built.index);
+            // Caches rely on a key never having two contents.
+            file.path = format!("{original}.{:032x}{SUFFIX}", file.hash);
+            Ok::<_, Error>(MemoryIndex {
+                original,
+                schema,
+                file,
+                built,
+            })
+        };
+        let index = self.compute.run_background(build).await??;
+        tracing::warn!(object_key = %original, "rebuilt unreadable index of a snapshot in memory");
+        Ok(Some(Arc::new(index)))
+    }
+}
+
+/// A bucket layer that serves the index files in memory.
+#[derive(Debug)]
+pub(super) struct MemoryIndexLayer {
+    pub(super) inner: Arc<dyn Bucket>,
+    pub(super) indexes: Arc<MemoryIndexes>,
+}
+
+#[async_trait]
+impl Bucket for MemoryIndexLayer {
+    async fn create(&self, key: &str, bytes: Bytes) -> Result<CreateOutcome, StoreError> {
+        self.inner.create(key, bytes).await
+    }
+
+    async fn put(&self, key: &str, bytes: Bytes) -> Result<(), StoreError> {
+        self.inner.put(key, bytes).await
+    }
+
+    async fn get(&self, key: &str) -> Result<GetOutcome, StoreError> {
+        match self.indexes.read(key, &(0..u64::MAX)) {
+            Some(found) => Ok(found),
+            None => self.inner.get(key).await,
+        }
+    }
+
+    async fn get_range(&self, key: &str, range: Range<u64>) -> Result<GetOutcome, StoreError> {
+        match self.indexes.read(key, &range) {
+            Some(found) => Ok(found),
+            None => self.inner.get_range(key, range).await,
+        }
+    }
+
+    async fn list(
+        &self,
+        prefix: &str,
+        start_after: Option<&str>,
+        limit: Option<usize>,
+    ) -> Result<Vec<ListEntry>, StoreError> {
+        self.inner.list(prefix, start_after, limit).await
+    }
+
+    async fn delete(&self, key: &str) -> Result<(), StoreError> {
+        self.inner.delete(key).await
+    }
+
+    fn inner(&self) -> Option<&dyn Bucket> {
+        Some(&*self.inner)
+    }
+
+    fn kind(&self) -> StoreKind {
+        self.inner.kind()
+    }
+
+    fn url(&self) -> &str {
+        self.inner.url()
+    }
+}
