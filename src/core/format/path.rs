@@ -104,6 +104,22 @@ pub fn kind_of(key: &str) -> KeyKind {
 /// Prefix of all name records and hints.
 pub const NAMES: &str = "names/";
 
+/// Prefix of the markers of a name's deletions by an operator.
+pub fn retired_prefix(name: &NamespaceName) -> String {
+    format!("access/retired/{name}!/")
+}
+
+/// The empty marker of a deletion by an operator: the name's records up to `k` belong to earlier tenants.
+pub fn retired(name: &NamespaceName, k: u64) -> String {
+    format!("{}{k:08}", retired_prefix(name))
+}
+
+/// Parses a key that [`retired`] has built.
+pub fn parse_retired(name: &NamespaceName, key: &str) -> Option<u64> {
+    let k = key.strip_prefix(&retired_prefix(name))?.parse().ok()?;
+    (retired(name, k) == key).then_some(k)
+}
+
 /// Prefix of a name's keys: its records, then `~hint`. `!` sorts below every valid name byte, so `names/` lists in name order.
 pub fn name_prefix(name: &NamespaceName) -> String {
     format!("{NAMES}{name}!/")

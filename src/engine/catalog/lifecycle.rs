@@ -71,6 +71,10 @@ impl Catalog {
             NameBinding::Nothing { next: 1 } => return Err(not_found(name)),
             NameBinding::Nothing { next } => next,
         };
+        // The reaper may not have run yet.
+        if next - 1 <= self.last_retired_record(name).await? {
+            return Err(reaped(name));
+        }
         let id = name::dropped_by(bucket, name, next - 1).await?;
         let namespace = self.open_incarnation(name, id, next).await?;
         let state = Arc::clone(&namespace.view().state);

@@ -8,6 +8,7 @@ mod lifecycle;
 pub(crate) mod name;
 mod reap;
 mod registry;
+mod retire;
 mod strays;
 
 use std::collections::BTreeMap;

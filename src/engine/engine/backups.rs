@@ -69,6 +69,30 @@ impl Engine {
         }
     }
 
+    /// Lists the backups in the default destination that are known to be from after the last `retire` of a name.
+    ///
+    /// Errors: `Unavailable`; `Corrupted` naming a name record.
+    pub async fn tenant_backups(&self, name: &NamespaceName) -> Result<BackupList> {
+        let mut list = self.backup_list(name, None).await?;
+        if let Some(own) = self.catalog.tenant_incarnations(name).await? {
+            list.backups
+                .retain(|(_, backup)| own.contains(&backup.namespace));
+            list.unreadable.clear();
+        }
+        Ok(list)
+    }
+
+    /// Whether the default destination has a backup that `tenant_backups` hides. Errors: as that.
+    pub async fn is_retired_backup(&self, name: &NamespaceName, backup: &str) -> Result<bool> {
+        let Some(own) = self.catalog.tenant_incarnations(name).await? else {
+            return Ok(false);
+        };
+        let list = self.backup_list(name, None).await?;
+        let mut backups = list.backups.iter();
+        Ok(list.unreadable.iter().any(|known| known == backup)
+            || backups.any(|(known, of)| known == backup && !own.contains(&of.namespace)))
+    }
+
     /// Compares every file of a backup with its hash. Errors: `NotFound`; `Corrupted` naming a file; `Unavailable`. Cancel safe.
     pub async fn verify_backup(
         &self,

@@ -6,7 +6,8 @@ use futures::FutureExt;
 
 use super::Engine;
 use crate::catalog::{Attempt, ReapReport};
-use crate::error::{ErrorKind, Result};
+use crate::error::{Code, ErrorKind, Result};
+use crate::namespace::not_found;
 use crate::repair;
 use crate::types::NamespaceName;
 
@@ -34,6 +35,26 @@ impl Engine {
     /// and cancel safety: as `delete`.
     pub async fn purge(&self, name: &NamespaceName) -> Result<()> {
         self.end(name, true).await
+    }
+
+    /// Ends the tenant of a name: purges its namespace, live or dropped, and hides its backups from `tenant_backups`.
+    ///
+    /// Errors: `NotFound` if the name has had no namespace since the last call; as `delete`. Repeat it after a cancellation.
+    pub async fn retire(&self, name: &NamespaceName) -> Result<()> {
+        match self.purge(name).await {
+            // Its users have deleted it, and could still undelete it.
+            Err(error) if error.code() == Code::NamespaceNotFound => {
+                match self.undelete(name).await {
+                    Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::Gone) => {
+                    }
+                    Err(error) => return Err(error),
+                    Ok(()) => self.purge(name).await?,
+                }
+            }
+            purged => purged?,
+        }
+        let was_left = self.catalog.retire(name).await?;
+        was_left.then_some(()).ok_or_else(|| not_found(name))
     }
 
     async fn end(&self, name: &NamespaceName, purge: bool) -> Result<()> {

@@ -26,8 +26,8 @@ use crate::engine::{BackupReport, Merge, Operation, Report, Undo};
 use crate::error::{Error, Result};
 use crate::query::request::Point;
 use crate::tenancy::check_status;
-use crate::types::WalSeq;
 use crate::types::document::RawValue;
+use crate::types::{NamespaceName, WalSeq};
 
 /// The default and the maximum number of versions in a response.
 const VERSIONS: usize = 20;
@@ -193,7 +193,11 @@ pub(super) async fn backups(
     parameters: Parameters,
 ) -> Answer {
     let url = destination(&caller, parameters)?;
-    let list = state.engine.backup_list(&name, url.as_deref()).await?;
+    let list = if caller.principal().is_operator() {
+        state.engine.backup_list(&name, url.as_deref()).await?
+    } else {
+        state.engine.tenant_backups(&name).await?
+    };
     Ok(Json(Backups {
         backups: list.backups.into_iter().map(Into::into).collect(),
         unreadable: (!list.unreadable.is_empty()).then_some(list.unreadable),
@@ -208,9 +212,11 @@ pub(super) async fn delete_backup(
     NamedPath(name, backup): NamedPath,
     parameters: Parameters,
 ) -> Answer {
+    let url = destination(&caller, parameters)?;
+    allow_backup(&caller, &name, &backup).await?;
     state
         .engine
-        .delete_backup(&name, &backup, destination(&caller, parameters)?.as_deref())
+        .delete_backup(&name, &backup, url.as_deref())
         .await?;
     Ok(Json(Status::OK).into_response())
 }
@@ -223,6 +229,7 @@ pub(super) async fn verify_backup(
     parameters: Parameters,
 ) -> Answer {
     let url = destination(&caller, parameters)?;
+    allow_backup(&caller, &name, &backup).await?;
     let verify = |engine: crate::engine::Engine, name| async move {
         let verified = engine.verify_backup(&name, &backup, url.as_deref()).await?;
         Ok(Report::Backup(BackupReport {
@@ -247,6 +254,7 @@ pub(super) async fn restore_backup(
     let ((url, target), _reservation) = sent.parse(&runner.state, parse_backup_restore).await?;
     let url = allow_destination(&caller, url)?;
     caller.allow(Action::Manage, target.as_ref().unwrap_or(&name))?;
+    allow_backup(&caller, &name, &backup).await?;
     runner
         .run(&name, |engine, name| async move {
             engine
@@ -349,6 +357,18 @@ fn destination(caller: &Caller, parameters: Parameters) -> Result<Option<String>
 fn allow_destination(caller: &Caller, url: Option<String>) -> Result<Option<String>> {
     url.map(|url| check_operator(caller.principal(), "`destination_url`").map(|()| url))
         .transpose()
+}
+
+/// Backups outlive their tenant, and the name's next one must not get them.
+async fn allow_backup(caller: &Caller, name: &NamespaceName, backup: &str) -> Result<()> {
+    let (principal, engine) = (caller.principal(), &caller.state().engine);
+    if principal.is_operator() || !engine.is_retired_backup(name, backup).await? {
+        return Ok(());
+    }
+    check_operator(
+        principal,
+        "a backup from before an operator deleted the namespace",
+    )
 }
 
 /// An ignored `?target=` or `?dry_run=` would overwrite documents.

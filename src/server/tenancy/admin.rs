@@ -140,17 +140,9 @@ impl Tenancy {
         let has_record = self
             .log
             .read(|directory| directory.tenant(id.as_str()).is_some());
-        match self.engine.purge(id).await {
-            // Its users have deleted it, and could still undelete it.
-            Err(error) if has_record && error.code() == Code::NamespaceNotFound => {
-                match self.engine.undelete(id).await {
-                    Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::Gone) => {
-                    }
-                    Err(error) => return Err(error),
-                    Ok(()) => self.engine.purge(id).await?,
-                }
-            }
-            purged => purged?,
+        match self.engine.retire(id).await {
+            Err(error) if has_record && error.code() == Code::NamespaceNotFound => {}
+            retired => retired?,
         }
         self.log
             .commit((actor, "delete_namespace"), |_, _| {

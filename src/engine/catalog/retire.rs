@@ -1,0 +1,67 @@
+//! Retirement: an operator's deletion ends a tenant, and hides its incarnations from the name's next one.
+//!
+//! A marker holds the number of the tenant's last name record. No clock is involved, and a backup belongs to the tenant of its
+//! incarnation whenever it completes.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use futures::stream::{self, StreamExt, TryStreamExt};
+
+use super::Catalog;
+use super::name::{self, NameBinding};
+use crate::error::Result;
+use crate::format::path;
+use crate::store::create_once;
+use crate::types::{NamespaceId, NamespaceName};
+
+/// Name records read at once.
+const REQUESTS_AT_ONCE: usize = 16;
+
+impl Catalog {
+    /// Retires all dropped incarnations of a name. Returns whether any was left. Errors: `Unavailable`, `OutcomeUnknown`.
+    pub(crate) async fn retire(&self, name: &NamespaceName) -> Result<bool> {
+        let bucket = &*self.shared.bucket;
+        // Opening the name completes a drop whose record is missing.
+        self.peek(name).await?;
+        let (newest, _) = name::look(bucket, name).await?;
+        let last_drop = newest - newest % 2;
+        if last_drop <= self.last_retired_record(name).await? {
+            return Ok(false);
+        }
+        create_once(bucket, &path::retired(name, last_drop), Bytes::new()).await?;
+        Ok(true)
+    }
+
+    /// The number of the last name record of earlier tenants; 0 if there were none. Errors: `Unavailable`.
+    pub(super) async fn last_retired_record(&self, name: &NamespaceName) -> Result<u64> {
+        let prefix = path::retired_prefix(name);
+        let listed = self.shared.bucket.list(&prefix, None, None).await?;
+        let records = listed
+            .iter()
+            .filter_map(|marker| path::parse_retired(name, &marker.key));
+        Ok(records.max().unwrap_or(0))
+    }
+
+    /// The incarnations of a name's present tenant; `None` if it is the first. Errors: `Unavailable`, `Corrupted`.
+    pub(crate) async fn tenant_incarnations(
+        &self,
+        name: &NamespaceName,
+    ) -> Result<Option<BTreeSet<NamespaceId>>> {
+        let (bucket, retired) = (&*self.shared.bucket, self.last_retired_record(name).await?);
+        if retired == 0 {
+            return Ok(None);
+        }
+        let (newest, _) = name::look(bucket, name).await?;
+        let bindings: Vec<NameBinding> = stream::iter(retired.saturating_add(1)..=newest)
+            .map(|k| name::means(bucket, name, k, None))
+            .buffered(REQUESTS_AT_ONCE)
+            .try_collect()
+            .await?;
+        let ids = bindings.into_iter().filter_map(|binding| match binding {
+            NameBinding::Live { id, .. } => Some(id),
+            NameBinding::Nothing { .. } => None,
+        });
+        Ok(Some(ids.collect()))
+    }
+}
