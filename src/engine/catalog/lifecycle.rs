@@ -17,6 +17,7 @@ use crate::lsm::{Entry, State};
 use crate::maintain;
 use crate::namespace::{Namespace, not_found, purged};
 use crate::store::Ownership;
+use crate::types::quota::{Footprint, Quotas};
 use crate::types::{NamespaceId, NamespaceName, Timestamp};
 
 impl Catalog {
@@ -37,8 +38,33 @@ impl Catalog {
             let error = error.chain();
             tracing::warn!(namespace = %name, error, "name record of a dropped namespace was not written");
         }
-        if purge {
+        let is_limited = self.shared.quotas.of(name).max_storage_bytes.is_some();
+        if is_limited && let Err(error) = self.purge_predecessor(namespace, next - 1).await {
+            let error = error.chain();
+            tracing::warn!(namespace = %name, error, "earlier dropped namespace is left to its grace period");
+        }
+        if purge || is_limited {
             self.reap_soon();
+        }
+        Ok(())
+    }
+
+    /// Ends the grace period of the incarnation that had the name before `record` bound it to the dropped `namespace`. No
+    /// undelete can reach that one any more, and without this a name could hold any multiple of its storage quota.
+    async fn purge_predecessor(&self, namespace: &Namespace, record: u64) -> Result<()> {
+        if record <= 1 {
+            return Ok(());
+        }
+        let name = &namespace.name;
+        let id = name::dropped_by(&*self.shared.bucket, name, record - 1).await?;
+        if id == namespace.id() {
+            return Ok(());
+        }
+        let view = self.open_incarnation(name, id, 0).await?.view();
+        if view.state.life == Lifecycle::Dropped {
+            self.shared
+                .mark_dropped(id, Some(purged(&view.state)))
+                .await?;
         }
         Ok(())
     }
@@ -57,8 +83,12 @@ impl Catalog {
         Ok(())
     }
 
-    /// Makes one attempt to restore the namespace most recently dropped under `name`.
-    pub(crate) async fn try_undelete(&self, name: &NamespaceName) -> Result<Attempt<()>> {
+    /// Makes one attempt to restore the namespace most recently dropped under `name`, if it is within `quotas`.
+    pub(crate) async fn try_undelete(
+        &self,
+        name: &NamespaceName,
+        quotas: Quotas,
+    ) -> Result<Attempt<()>> {
         let bucket = &*self.shared.bucket;
         if let Some(open) = self.find(name).await? {
             if open.current_view().await?.state.life == Lifecycle::Live {
@@ -88,6 +118,11 @@ impl Catalog {
                 return Ok(Attempt::Again);
             }
             Lifecycle::Dropped => {}
+        }
+        quotas.check_dimensions(&state.schema)?;
+        if quotas.limits_size() {
+            let footprint = namespace.footprint(&namespace.view()).await?;
+            quotas.check_growth(Footprint::default(), footprint)?;
         }
         let restored = NameRecord::Restored { namespace: id };
         if let Ownership::Other(_) = name::put_record(bucket, name, next, restored).await? {

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use super::Engine;
 use crate::error::{Code, Result};
 use crate::format::backup::Backup;
-use crate::history::backup::{BackupList, BackupReport, Repository};
+use crate::history::backup::{BackupList, BackupQuota, BackupReport, Repository};
 use crate::history::{self, Access, CopyReport, Source};
 use crate::maintain;
+use crate::namespace::HistoryRoom;
 use crate::runtime::clock::within_ms;
 use crate::telemetry::metrics::BackupOperation;
 use crate::types::id::validate_name;
@@ -23,8 +24,8 @@ const JITTER_ONE_IN: u64 = 10;
 impl Engine {
     /// Backs up all writes acknowledged before this call. Unless `is_full`, copies only the files that the previous backup lacks.
     ///
-    /// Errors: `Conflict` if the name is taken; `NotFound`, `InvalidRequest`, `Corrupted`, `Unavailable`, `OutcomeUnknown`. Cancel
-    /// safe: a started backup continues.
+    /// Errors: `Conflict` if the name is taken; `NotFound`, `InvalidRequest`, `Corrupted`, `Unavailable`, `OutcomeUnknown`;
+    /// `QuotaExceeded` in the default destination. Cancel safe: a started backup continues.
     pub async fn create_backup(
         &self,
         name: &NamespaceName,
@@ -32,21 +33,65 @@ impl Engine {
         url: Option<&str>,
         is_full: bool,
     ) -> Result<BackupReport> {
+        let room = self.shared.quotas.history_room(name);
+        let room = room.filter(|_| url.is_none());
+        self.back_up(name, backup, url, is_full, room).await
+    }
+
+    async fn back_up(
+        &self,
+        name: &NamespaceName,
+        backup: &str,
+        url: Option<&str>,
+        is_full: bool,
+        room: Option<HistoryRoom>,
+    ) -> Result<BackupReport> {
         let created = async {
             validate_name("backup", backup)?;
             // A request for a missing namespace must not create a directory.
             self.live(name).await?;
             let repository = Arc::new(self.repository(name, url, Access::Write).await?);
+            let quota = match room {
+                Some(room) => Some(self.backup_quota(name, room).await?),
+                None => None,
+            };
             let create = |namespace| {
+                let quota = quota.clone();
                 let (repository, backup) = (Arc::clone(&repository), backup.to_owned());
                 async move {
-                    let created = repository.create(&namespace, &backup, is_full).await;
+                    let created = repository
+                        .create(&namespace, &backup, is_full, quota.as_ref())
+                        .await;
                     created.inspect_err(|error| maintain::consider_repair(&namespace, error))
                 }
             };
             self.with_namespace(name, create).await
         };
         self.count_backup(BackupOperation::Create, created.await)
+    }
+
+    /// Exempts the backups of earlier tenants, and as many as the schedule keeps: anyone may choose their prefix.
+    async fn backup_quota(&self, name: &NamespaceName, room: HistoryRoom) -> Result<BackupQuota> {
+        let options = &self.shared.options.backup;
+        let mut n_kept = if options.interval_ms == 0 {
+            0
+        } else {
+            options.keep.max(1)
+        };
+        let own = self.catalog.tenant_incarnations(name).await?;
+        let mut exempt = Vec::new();
+        for (label, backup) in self.backups(name, None).await?.iter().rev() {
+            if own
+                .as_ref()
+                .is_some_and(|own| !own.contains(&backup.namespace))
+            {
+                exempt.push(backup.manifest);
+            } else if label.starts_with(SCHEDULED) && n_kept > 0 {
+                exempt.push(backup.manifest);
+                n_kept -= 1;
+            }
+        }
+        Ok(BackupQuota { room, exempt })
     }
 
     /// Lists the readable backups of a name, oldest first, whether or not the namespace exists. Errors: `Unavailable`.
@@ -258,7 +303,7 @@ impl Engine {
                 .count_backup(BackupOperation::Create, Some(error))
         })?;
         if !is_done {
-            self.create_backup(name, backup, None, false).await?;
+            self.back_up(name, backup, None, false, None).await?;
         }
         let surplus = (scheduled.len() + usize::from(!is_done))
             .saturating_sub(self.shared.options.backup.keep.max(1));

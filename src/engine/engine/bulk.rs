@@ -150,9 +150,7 @@ impl BulkLoad {
         key: Option<IdempotencyKey>,
     ) -> Result<bool> {
         let (shared, run_bytes) = (Arc::clone(&self.engine.shared), self.run_bytes());
-        // Only commits to the log count rows against a quota.
-        let quotas = shared.quotas.of(&self.name);
-        if quotas.limits_size() || quotas.max_dimension.is_some() {
+        if needs_log(&self.engine, &self.name) {
             return Ok(false);
         }
         // A small load does not justify its own segment.
@@ -269,6 +267,12 @@ impl BulkLoad {
     }
 }
 
+/// Whether a name has a quota that only commits to the log check.
+fn needs_log(engine: &Engine, name: &NamespaceName) -> bool {
+    let quotas = engine.shared.quotas.of(name);
+    quotas.limits_size() || quotas.max_dimension.is_some()
+}
+
 /// Whether a batch has only upserts, and these depend on no stored document.
 fn is_plain(batch: &WriteBatch) -> bool {
     let has_more = batch.is_patching()
@@ -287,6 +291,9 @@ async fn write_run(
 ) -> RunOutcome {
     let as_segment = async {
         let namespace = engine.catalog.require(name).await?;
+        if needs_log(engine, name) {
+            return Err(Error::unavailable("a quota was set during the load"));
+        }
         let commit = write::commit_run(&namespace, &run, draft?).await;
         commit.inspect(|commit| namespace.account.add_write(commit))
     };

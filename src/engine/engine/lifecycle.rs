@@ -10,6 +10,7 @@ use crate::error::{Code, ErrorKind, Result};
 use crate::namespace::not_found;
 use crate::repair;
 use crate::types::NamespaceName;
+use crate::types::quota::Quotas;
 
 impl Engine {
     /// Creates an empty namespace unless it exists. Its first write decides the kind of its ids.
@@ -44,7 +45,7 @@ impl Engine {
         match self.purge(name).await {
             // Its users have deleted it, and could still undelete it.
             Err(error) if error.code() == Code::NamespaceNotFound => {
-                match self.undelete(name).await {
+                match self.undelete_within(name, Quotas::default()).await {
                     Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::Gone) => {
                     }
                     Err(error) => return Err(error),
@@ -85,11 +86,20 @@ impl Engine {
     /// Restores the namespace most recently dropped under `name`.
     ///
     /// Errors: `NotFound` if there was none; `Conflict` with code `namespace_exists` if the name is in use; `Gone` with
-    /// code `namespace_reaped` after the grace period; `Unavailable`; `OutcomeUnknown`. Cancel safe: it may still be
-    /// restored.
+    /// code `namespace_reaped` after the grace period; `QuotaExceeded`; `Unavailable`; `OutcomeUnknown`. Cancel safe: it may
+    /// still be restored.
     pub async fn undelete(&self, name: &NamespaceName) -> Result<()> {
+        self.undelete_within(name, self.shared.quotas.of(name))
+            .await
+    }
+
+    async fn undelete_within(&self, name: &NamespaceName, quotas: Quotas) -> Result<()> {
         let (catalog, name) = (Arc::clone(&self.catalog), name.clone());
-        let restoring = async move { catalog.retry(&name, || catalog.try_undelete(&name)).await };
+        let restoring = async move {
+            catalog
+                .retry(&name, || catalog.try_undelete(&name, quotas))
+                .await
+        };
         self.shared.run_detached(restoring).await
     }
 

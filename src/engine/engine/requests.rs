@@ -78,33 +78,23 @@ impl Engine {
             return Err(not_found(name));
         }
         let (empty, now) = (NamespaceSchema::default(), self.shared.clock.now());
-        let check = |schema: &NamespaceSchema, after: Footprint| {
-            let quotas = self.shared.quotas.of(name);
-            quotas.check_dimensions(schema)?;
-            quotas.check_growth(Footprint::default(), after)?;
-            write::check_level(schema, self.shared.options.format_level).map(|()| None)
+        let bound = if batch.operations.is_none() {
+            bind::bind(&empty, batch, now)?
+        } else {
+            let net = write::fold(&empty, batch, now, |_| Ok(None))?;
+            match net.schema() {
+                Some(schema) => bind::bind(schema, &net.batch, now)?,
+                None => return Ok(Some(net.outcome)),
+            }
         };
-        if batch.operations.is_none() {
-            let bound = bind::bind(&empty, batch, now)?;
-            return check(
-                &bound.schema,
-                Footprint {
-                    rows: bound.ids.len() as u64,
-                    bytes: rows::logical_bytes(&bound.rows),
-                },
-            );
-        }
-        let net = write::fold(&empty, batch, now, |_| Ok(None))?;
-        match net.schema() {
-            Some(schema) => check(
-                schema,
-                Footprint {
-                    rows: net.batch.upserts.len() as u64,
-                    bytes: 0,
-                },
-            ),
-            None => Ok(Some(net.outcome)),
-        }
+        let footprint = Footprint {
+            rows: bound.ids.len() as u64,
+            bytes: rows::logical_bytes(&bound.rows),
+        };
+        let quotas = self.shared.quotas.of(name);
+        quotas.check_dimensions(&bound.schema)?;
+        quotas.check_growth(Footprint::default(), footprint)?;
+        write::check_level(&bound.schema, self.shared.options.format_level).map(|()| None)
     }
 
     /// Runs all subqueries of a request against one state.

@@ -51,7 +51,7 @@ pub(crate) async fn copy_to_new(
     let fork = catalog.begin_fork(vacancy, None).await?;
     let prepared = async {
         let (checkpoint, copied_bytes) =
-            copy_files(shared, source, first, (target, fork.id), BEFORE_THE_LOG).await?;
+            copy_files(shared, source, first, Destination::New(target, fork.id)).await?;
         Ok((fork.begin_log(&checkpoint, None).await?, copied_bytes))
     };
     match prepared.await {
@@ -81,8 +81,7 @@ pub(crate) async fn copy_over(namespace: &Arc<Namespace>, source: &Source) -> Re
             shared,
             source,
             first,
-            (&namespace.name, namespace.id()),
-            claim,
+            Destination::Existing(namespace, claim),
         )
         .await?;
         let seq = maintain::restore(namespace, RestoreSource::Claim(claim), &checkpoint).await?;
@@ -105,10 +104,7 @@ pub(crate) async fn restore_snapshot(namespace: &Arc<Namespace>, name: &str) -> 
     namespace.shared.options.check_checkpoints()?;
     let snapshot = snapshot_in(&namespace.live_view().await?.state, &namespace.name, name)?;
     let checkpoint = Checkpoint::of(&namespace.snapshot_state(snapshot).await?, snapshot.seq);
-    namespace
-        .shared
-        .quotas
-        .check(&namespace.name, &checkpoint)?;
+    check_replacement(namespace, &checkpoint).await?;
     let seq = maintain::restore(
         namespace,
         RestoreSource::Snapshot(snapshot.manifest),
@@ -122,17 +118,45 @@ pub(crate) async fn restore_snapshot(namespace: &Arc<Namespace>, name: &str) -> 
     })
 }
 
+/// Checks the quotas of a restore in place. A namespace that is above one may stay as large as it is.
+async fn check_replacement(namespace: &Arc<Namespace>, checkpoint: &Checkpoint) -> Result<()> {
+    let (quotas, name) = (&namespace.shared.quotas, &namespace.name);
+    // The present documents may be damaged, so they are read only if they matter.
+    if quotas.check(name, checkpoint).is_ok() {
+        return Ok(());
+    }
+    let view = namespace.live_view().await?;
+    let before = namespace.footprint(&view).await?;
+    quotas.check_replacement(name, (&view.schema, before), checkpoint)
+}
+
+/// The namespace that files are copied into.
+#[derive(Clone, Copy)]
+enum Destination<'a> {
+    New(&'a NamespaceName, NamespaceId),
+    /// A namespace whose documents are replaced, and the claim for the files.
+    Existing(&'a Arc<Namespace>, WalSeq),
+}
+
 /// Copies the files of a source into a namespace. Returns their checkpoint there, and the bytes copied.
 async fn copy_files(
     shared: &NodeState,
     source: &Source,
     mut capture: Capture,
-    (name, id): (&NamespaceName, NamespaceId),
-    claim: WalSeq,
+    destination: Destination<'_>,
 ) -> Result<(Checkpoint, u64)> {
     let (mut transfer, mut restarts, mut numbers) = (Transfer::default(), Restarts::default(), 0..);
     loop {
-        shared.quotas.check(name, &capture.checkpoint)?;
+        let (id, claim) = match destination {
+            Destination::New(name, id) => {
+                shared.quotas.check(name, &capture.checkpoint)?;
+                (id, BEFORE_THE_LOG)
+            }
+            Destination::Existing(namespace, claim) => {
+                check_replacement(namespace, &capture.checkpoint).await?;
+                (namespace.id(), claim)
+            }
+        };
         let checkpoint = transfer.plan(&capture.checkpoint, |file| {
             path::copied_file(id, claim, numbers.next().unwrap_or_default(), &file.path)
         });

@@ -6,18 +6,23 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use futures::stream::{self, StreamExt};
+
 use super::collect::consider_collection;
 use super::commit::commit_with;
 use super::flush::flush;
 use super::manifests::{create_manifest, delete_manifests, put_manifest};
 use crate::error::{Code, Error, ErrorKind, Result};
+use crate::lsm::checkpoint::{MERGE_BASE, MERGE_HEAD};
 use crate::lsm::state::Lifecycle;
 use crate::lsm::{Checkpoint, Entry, RestoreSource, Snapshot, State};
-use crate::namespace::{Namespace, not_found, read_only, snapshot_in};
+use crate::namespace::{HistoryRoom, Namespace, not_found, read_only, snapshot_in};
 use crate::types::{WalSeq, limits};
 
 /// Attempts when the schema or the segments change at the wrong moment.
 const TRIES_MAX: u32 = 8;
+/// Manifests read at once.
+const REQUESTS_AT_ONCE: usize = 16;
 
 /// Flushes if necessary, and returns a checkpoint of all writes acknowledged before this call, with the state it comes from.
 ///
@@ -45,7 +50,7 @@ pub(crate) async fn checkpoint(namespace: &Arc<Namespace>) -> Result<(Checkpoint
 
 /// Creates a snapshot; with `replaces`, also over one of the same name.
 ///
-/// Errors: `Conflict` if the name is taken; `InvalidRequest` at the limit; as `checkpoint`.
+/// Errors: `Conflict` if the name is taken; `InvalidRequest` at the limit; `QuotaExceeded`; as `checkpoint`.
 pub(crate) async fn create_snapshot(
     namespace: &Arc<Namespace>,
     name: &str,
@@ -59,6 +64,13 @@ pub(crate) async fn create_snapshot(
     for _ in 0..TRIES_MAX {
         let (checkpoint, flushed) = checkpoint(namespace).await?;
         admit(&flushed)?;
+        // Merges hold at most two snapshots, which take no room.
+        let room = namespace.shared.quotas.history_room(&namespace.name);
+        let room = room.filter(|_| !replaces);
+        let is_limited = room.is_some();
+        if let Some(room) = room {
+            check_room(namespace, room, &flushed, &checkpoint).await?;
+        }
         create_manifest(&namespace.shared, namespace.id(), &flushed).await?;
         let snapshot = Snapshot {
             seq: checkpoint.seq,
@@ -69,13 +81,39 @@ pub(crate) async fn create_snapshot(
         let committed = change_snapshots(namespace, |state| {
             admit(state)?;
             let is_intact = state.covers(&checkpoint) && !state.has_released(snapshot.manifest);
-            Ok(is_intact.then(|| [(name.to_owned(), Some(snapshot))].into()))
+            let is_counted = !is_limited || state.snapshots == flushed.snapshots;
+            Ok((is_intact && is_counted).then(|| [(name.to_owned(), Some(snapshot))].into()))
         });
         if committed.await? {
             return Ok(snapshot);
         }
     }
     Err(unsettled(namespace))
+}
+
+/// Checks that the snapshots of `state` leave room for one more. Errors: `QuotaExceeded`; as `snapshot_state`.
+async fn check_room(
+    namespace: &Arc<Namespace>,
+    mut room: HistoryRoom,
+    state: &State,
+    checkpoint: &Checkpoint,
+) -> Result<()> {
+    let snapshots = state.snapshots.iter();
+    let counted: Vec<Snapshot> = snapshots
+        .filter(|(name, _)| ![MERGE_BASE, MERGE_HEAD].contains(&name.as_str()))
+        .map(|(_, snapshot)| *snapshot)
+        .collect();
+    let mut states = stream::iter(counted)
+        .map(|snapshot| namespace.snapshot_state(snapshot))
+        .buffered(REQUESTS_AT_ONCE);
+    while let Some(held) = states.next().await {
+        match held {
+            // Deleted meanwhile.
+            Err(error) if error.code() == Code::StateNotRetained => {}
+            held => room.add(&held?.segments),
+        }
+    }
+    room.admit("snapshots", checkpoint)
 }
 
 fn check_vacancy(namespace: &Namespace, state: &State, name: &str) -> Result<()> {

@@ -19,6 +19,7 @@ use crate::format::{deletions, path};
 use crate::lsm::{BitmapLocation, Segment, SegmentId};
 use crate::rows;
 use crate::segment::SegmentReader;
+use crate::types::quota::Footprint;
 use crate::types::{DocId, WalSeq};
 
 /// Ids looked up at once: bounds memory.
@@ -88,6 +89,15 @@ impl Namespace {
                 / u128::from(segment.rows.max(1));
             (rows + seen, bytes + weight as u64)
         }))
+    }
+
+    /// Returns the size of a view, as quotas count it.
+    pub(crate) async fn footprint(&self, view: &View) -> Result<Footprint> {
+        let (rows, bytes) = self.live_totals(view).await?;
+        Ok(Footprint {
+            rows: rows + view.tail.live_rows,
+            bytes: bytes + view.tail.live_bytes,
+        })
     }
 
     /// Returns the segments with rows deleted between the last flush and `up_to`, which must not exceed the view's seq.

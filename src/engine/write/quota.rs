@@ -45,11 +45,7 @@ impl Allowance {
             return Ok(allowance);
         }
         let view = namespace.view();
-        let (rows, bytes) = Box::pin(namespace.live_totals(&view)).await?;
-        allowance.footprint = Footprint {
-            rows: rows + view.tail.live_rows,
-            bytes: bytes + view.tail.live_bytes,
-        };
+        allowance.footprint = Box::pin(namespace.footprint(&view)).await?;
         if !log.state.segments.is_empty() {
             for ids in ids()?.chunks(read::ids_at_once(&view)) {
                 let found = Box::pin(read::stored_documents(namespace, &view, ids, &[])).await?;

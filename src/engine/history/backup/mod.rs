@@ -2,6 +2,7 @@
 //!
 //! The steps are the manifest, the files, the record. Read `sweep.rs` for the deletion of shared files.
 
+mod quota;
 mod sweep;
 
 use std::collections::BTreeMap;
@@ -11,6 +12,7 @@ use bytes::Bytes;
 use futures::stream::{self, StreamExt};
 use parking_lot::Mutex;
 
+pub(crate) use self::quota::BackupQuota;
 use super::source::{
     Capture, Content, Restarts, Source, Transfer, content_of, for_files, lost, read_file,
 };
@@ -183,20 +185,21 @@ impl Repository {
 
     /// Creates a backup. Unless `is_full`, it shares the intact files of the previous one.
     ///
-    /// Errors: `Conflict` if the name is taken; `NotFound`, `Corrupted`, `Unavailable`; `OutcomeUnknown` if the whole backup may
-    /// exist. Cancel safe when run on its own task.
+    /// Errors: `Conflict` if the name is taken; `NotFound`, `QuotaExceeded`, `Corrupted`, `Unavailable`; `OutcomeUnknown` if the
+    /// whole backup may exist. Cancel safe when run on its own task.
     pub(crate) async fn create(
         &self,
         namespace: &Arc<Namespace>,
         name: &str,
         is_full: bool,
+        quota: Option<&BackupQuota>,
     ) -> Result<BackupReport> {
         if self.has(&self.keys.record(name)).await? {
             return Err(self.exists(name));
         }
         let mut manifests = Vec::new();
         let written = self
-            .write_files(namespace, name, is_full, &mut manifests)
+            .write_files(namespace, name, is_full, quota, &mut manifests)
             .await;
         let committed = match written {
             Ok(report) => match self.commit(name, &report.backup).await {
@@ -227,6 +230,7 @@ impl Repository {
         namespace: &Arc<Namespace>,
         name: &str,
         is_full: bool,
+        quota: Option<&BackupQuota>,
         manifests: &mut Vec<Id16>,
     ) -> Result<BackupReport> {
         let (source, mut restarts) = (Source::Own(Arc::clone(namespace)), Restarts::default());
@@ -272,6 +276,10 @@ impl Repository {
             {
                 transfer.present.clear();
                 continue;
+            }
+            if let Some(quota) = quota {
+                self.check_room(quota, manifests, &manifest.checkpoint)
+                    .await?;
             }
             transfer
                 .present

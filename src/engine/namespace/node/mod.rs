@@ -44,6 +44,7 @@ use crate::types::{Clock, Entropy, NamespaceId, ObjectRef, Timestamp};
 use crate::wal::Wal;
 
 pub(crate) use self::ledger::Account;
+pub(crate) use self::quotas::HistoryRoom;
 pub use self::quotas::QuotaSource;
 pub(crate) use self::recall_floor::RecallFloor;
 pub use self::warm::WarmProgress;

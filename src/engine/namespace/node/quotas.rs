@@ -1,14 +1,18 @@
-//! The source of quotas for commits, branches, copies and restores.
+//! The source of quotas for commits, branches, copies, restores, snapshots and backups.
 
+use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::sync::Arc;
 
 use parking_lot::RwLock;
 
 use crate::error::Result;
-use crate::lsm::Checkpoint;
-use crate::types::NamespaceName;
-use crate::types::quota::{Footprint, Quotas};
+use crate::lsm::{Checkpoint, Segment};
+use crate::types::quota::{Footprint, Quotas, exceeded};
+use crate::types::{AttributeType, NamespaceName, NamespaceSchema, limits};
+
+/// The multiple of `max_storage_bytes` that the snapshots of a name may hold, and its backups again.
+const HISTORY_TIMES: u64 = 2;
 
 /// A provider of quotas. The engine enforces those of size and dimension.
 pub trait QuotaSource: Debug + Send + Sync {
@@ -36,15 +40,82 @@ impl NodeQuotas {
     /// Checks that a checkpoint may become the contents of a name. Errors: `QuotaExceeded`.
     pub(crate) fn check(&self, name: &NamespaceName, checkpoint: &Checkpoint) -> Result<()> {
         let quotas = self.of(name);
-        let footprint = Footprint {
-            rows: checkpoint.rows(),
-            bytes: checkpoint
-                .segments
-                .iter()
-                .map(|segment| segment.live_bytes())
-                .sum(),
-        };
         quotas.check_dimensions(&checkpoint.schema)?;
-        quotas.check_growth(Footprint::default(), footprint)
+        quotas.check_growth(Footprint::default(), footprint_of(checkpoint))
+    }
+
+    /// Checks that a checkpoint may replace contents that may be above the quotas already. Errors: `QuotaExceeded`.
+    pub(crate) fn check_replacement(
+        &self,
+        name: &NamespaceName,
+        (schema, before): (&NamespaceSchema, Footprint),
+        checkpoint: &Checkpoint,
+    ) -> Result<()> {
+        let mut quotas = self.of(name);
+        for attribute in schema.attributes.values() {
+            if let AttributeType::Vector { dims, .. } = attribute.kind {
+                quotas.max_dimension = quotas.max_dimension.map(|most| most.max(dims.into()));
+            }
+        }
+        quotas.check_dimensions(&checkpoint.schema)?;
+        quotas.check_growth(before, footprint_of(checkpoint))
+    }
+
+    /// The empty room of a name for its snapshots, or for its backups; `None` if it is unlimited.
+    pub(crate) fn history_room(&self, name: &NamespaceName) -> Option<HistoryRoom> {
+        Some(HistoryRoom {
+            bytes_max: self
+                .of(name)
+                .max_storage_bytes?
+                .saturating_mul(HISTORY_TIMES),
+            files: BTreeMap::new(),
+            n_holders: 0,
+        })
+    }
+}
+
+fn footprint_of(checkpoint: &Checkpoint) -> Footprint {
+    let segments = checkpoint.segments.iter();
+    Footprint {
+        rows: checkpoint.rows(),
+        bytes: segments.map(|segment| segment.live_bytes()).sum(),
+    }
+}
+
+/// The segments that the snapshots of a name hold, or its backups, and the limit on them.
+#[derive(Debug, Clone)]
+pub(crate) struct HistoryRoom {
+    bytes_max: u64,
+    /// The logical bytes of each Parquet file, deleted rows included. A shared file counts once.
+    files: BTreeMap<String, u64>,
+    n_holders: usize,
+}
+
+impl HistoryRoom {
+    /// Counts the segments of a snapshot or backup.
+    pub(crate) fn add(&mut self, segments: &[Arc<Segment>]) {
+        self.n_holders += 1;
+        for segment in segments {
+            self.files
+                .insert(segment.parquet.path.clone(), segment.logical_bytes);
+        }
+    }
+
+    /// Checks one more of the `holders`. The first always fits, and so do shared files. Errors: `QuotaExceeded`.
+    pub(crate) fn admit(mut self, holders: &str, checkpoint: &Checkpoint) -> Result<()> {
+        let before: u64 = self.files.values().sum();
+        self.add(&checkpoint.segments);
+        let after: u64 = self.files.values().sum();
+        let usage = if self.n_holders > limits::SNAPSHOTS_MAX {
+            format!("{} / {} {holders}", self.n_holders, limits::SNAPSHOTS_MAX)
+        } else if before > 0 && after > self.bytes_max.max(before) {
+            format!("{after} / {} bytes in {holders}", self.bytes_max)
+        } else {
+            return Ok(());
+        };
+        Err(exceeded(
+            "max_storage_bytes",
+            format!("Storage quota exceeded: {usage}; delete older ones"),
+        ))
     }
 }
