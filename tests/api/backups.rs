@@ -1,5 +1,6 @@
 //! Backups: sharing of files, verification, restores, and the schedule.
 
+mod damage;
 mod races;
 
 use elacsym::engine::EngineOptions;

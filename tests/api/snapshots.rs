@@ -1,5 +1,8 @@
 //! Snapshots, restores in place, and `as_of`.
 
+mod indexes;
+mod receipts;
+
 use serde_json::{Value, json};
 
 use super::branches::{books, compact, fill};
@@ -173,6 +176,22 @@ async fn state_out_of_reach_names_the_oldest_that_can_be_read() {
             (status, rig.ids(at(json!({"seq": oldest}))).await.len()),
             (410, 5)
         );
+    }
+}
+
+#[tokio::test]
+async fn points_that_name_their_namespace_are_gone_once_it_is_created_again() {
+    let rig = Rig::new();
+    rig.write(books(0..3, 1)).await;
+    let position = rig.query(json!({"since": {"seq": 0}})).await["next_since"].take();
+    let at = |point: &Value| json!({"rank_by": ["id", "asc"], "limit": 9, "as_of": point});
+    assert_eq!(rig.ids(at(&position)).await, [0, 1, 2]);
+    rig.clock.advance_ms(1_000);
+    rig.ok("DELETE", "/v2/namespaces/t", Value::Null).await;
+    rig.write(books(7..8, 2)).await;
+    assert_eq!(rig.ids(at(&json!({"seq": position["seq"]}))).await, [7]);
+    for point in [position, json!({"timestamp": "2026-01-01T00:00:00Z"})] {
+        assert_eq!(rig.call("POST", QUERY, at(&point)).await.0, 410, "{point}");
     }
 }
 

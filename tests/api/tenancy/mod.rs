@@ -3,6 +3,7 @@
 mod admin;
 mod commands;
 mod connections;
+mod history;
 mod keys;
 mod matrix;
 mod policy;

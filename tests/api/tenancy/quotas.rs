@@ -9,7 +9,7 @@ use crate::rig::WRITE;
 use crate::streams::{connect, converse, serving};
 
 /// Each way to write `count` new documents with vectors of `dims` dimensions to `t`.
-fn ways_in(count: u64, dims: usize) -> Vec<(&'static str, String, Value)> {
+pub(super) fn ways_in(count: u64, dims: usize) -> Vec<(&'static str, String, Value)> {
     let rows: Vec<Value> = (100..100 + count)
         .map(|id| json!({"id": id, "vector": vec![1; dims]}))
         .collect();

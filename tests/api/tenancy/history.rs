@@ -1,0 +1,279 @@
+//! Quotas and ownership of what outlasts a commit: snapshots, backups, deleted namespaces and buffered loads.
+
+use std::sync::Arc;
+
+use elacsym::config::Settings;
+use elacsym::engine::{BulkLoad, EngineOptions};
+use elacsym::error::Code;
+use elacsym::types::NamespaceName;
+use elacsym::types::document::{Document, RawValue, WriteBatch};
+use futures::future::join_all;
+use serde_json::{Value, json};
+
+use super::{OPERATOR, Reply, Server, TENANTS, upsert};
+use crate::rig::{Rig, WRITE, forgetful};
+
+/// The storage quota, which has room for one `large` document.
+const ROOM: u64 = 10_000;
+
+fn large(id: u64) -> Value {
+    json!({"upsert_rows": [{"id": id, "text": "x".repeat(6_000)}], "schema": {"text": {"type": "string", "filterable": false}}})
+}
+
+impl Server {
+    async fn on_options(change: impl FnOnce(&mut EngineOptions)) -> Self {
+        let settings: Settings = Self::new().await.settings;
+        Self::on(Rig::with(change), settings).await
+    }
+
+    /// Sends a request below `/v1/namespaces/t/`.
+    async fn below(&self, key: &str, method: &str, path: &str, body: Value) -> Reply {
+        self.call(key, method, &format!("/v1/namespaces/t/{path}"), body)
+            .await
+    }
+
+    async fn create_named(&self, kind: &str, name: &str) -> Reply {
+        self.below(OPERATOR, "POST", kind, json!({"name": name}))
+            .await
+    }
+
+    /// Replaces the only document with another, in a segment of its own.
+    async fn replace_large(&self, id: u64) {
+        self.write(json!({"deletes": [id - 1]})).await.ok();
+        self.write(large(id)).await.ok();
+        self.below(OPERATOR, "POST", "compact", Value::Null)
+            .await
+            .ok();
+    }
+}
+
+#[tokio::test]
+async fn snapshots_and_backups_each_hold_twice_the_storage_quota() {
+    for kind in ["snapshots", "backups"] {
+        let server = Server::on_options(forgetful).await;
+        server.create("t", json!({"max_storage_bytes": ROOM})).await;
+        for id in 1..=3 {
+            server.replace_large(id).await;
+            server.create_named(kind, &format!("n{id}")).await.ok();
+        }
+        server.create_named(kind, "shares-all").await.ok();
+        server.replace_large(4).await;
+        let stored = server.rig.keys("backups/").await;
+        let refused = server.create_named(kind, "n4").await;
+        let refused = refused.refused(429, &format!("/ 20000 bytes in {kind}"));
+        assert_eq!(refused.json["details"]["quota"], "max_storage_bytes");
+        assert_eq!(server.rig.keys("backups/").await, stored);
+        let path = format!("{kind}/n1");
+        server
+            .below(OPERATOR, "DELETE", &path, Value::Null)
+            .await
+            .ok();
+        server.create_named(kind, "n4").await.ok();
+    }
+}
+
+#[tokio::test]
+async fn full_backups_that_race_on_two_servers_stay_within_the_quota_and_the_schedule_goes_on() {
+    let mut server = Server::on_options(|options| {
+        forgetful(options);
+        (options.backup.interval_ms, options.backup.keep) = (3_600_000, 1);
+    })
+    .await;
+    server.create("t", json!({"max_storage_bytes": ROOM})).await;
+    server.replace_large(1).await;
+    let servers = [server.another().await, server];
+    let full = async |n: usize| {
+        let body = json!({"name": format!("auto-{n}"), "full": true});
+        servers[n % 2]
+            .below(OPERATOR, "POST", "backups", body)
+            .await
+            .status
+    };
+    let mut statuses = join_all((0..8).map(&full)).await;
+    for n in 8..13 {
+        statuses.push(full(n).await);
+    }
+    // Three fit, and one passes for the schedule's.
+    let count = |wanted| statuses.iter().filter(|status| **status == wanted).count();
+    assert_eq!((count(200), count(429)), (4, 9));
+    let [server, _] = &servers;
+    server.replace_large(2).await;
+    server.rig.clock.advance_ms(1_000);
+    server.rig.engine.back_up_all().await.expect("lists");
+    let listed = server.below(OPERATOR, "GET", "backups", Value::Null).await;
+    assert_eq!(listed.ok()["backups"][0]["name"], "auto-20260101T000000Z");
+}
+
+#[tokio::test]
+async fn name_with_a_storage_quota_keeps_only_the_namespace_that_an_undelete_restores() {
+    let server = Server::on_options(forgetful).await;
+    server.create("t", json!({"max_storage_bytes": ROOM})).await;
+    let undelete = async || {
+        server
+            .below(OPERATOR, "POST", "undelete", Value::Null)
+            .await
+            .ok()
+    };
+    for id in 1..=4 {
+        server.write(large(id)).await.ok();
+        server
+            .below(OPERATOR, "POST", "flush", Value::Null)
+            .await
+            .ok();
+        server.admin("DELETE", WRITE, Value::Null).await;
+        if id == 2 {
+            undelete().await;
+            server.admin("DELETE", WRITE, Value::Null).await;
+        }
+        server.rig.engine.reap(false).await.expect("reaps");
+        assert_eq!(server.rig.keys(".parquet").await.len(), 1, "{id}");
+    }
+    undelete().await;
+    let found = server.query(OPERATOR, super::all_rows()).await.ok();
+    assert_eq!(crate::rig::ids(&found), [4]);
+}
+
+#[tokio::test]
+async fn undelete_obeys_the_quotas_and_an_operator_still_deletes_for_good() {
+    for (quota, most) in [
+        ("max_vectors", 3),
+        ("max_storage_bytes", 9),
+        ("max_dimension", 1),
+    ] {
+        let server = Server::new().await;
+        server.create("t", json!({})).await;
+        server.write(upsert(1..3)).await.ok();
+        server
+            .below(OPERATOR, "POST", "flush", Value::Null)
+            .await
+            .ok();
+        server.write(crate::branches::books(3..5, 1)).await.ok();
+        let undelete = async || {
+            server
+                .below(OPERATOR, "POST", "undelete", Value::Null)
+                .await
+        };
+        server.admin("DELETE", WRITE, Value::Null).await;
+        server.set_quotas("t", json!({quota: most})).await;
+        let refused = undelete().await.refused(429, "exceeded");
+        assert_eq!(refused.json["details"]["quota"], quota);
+        server.set_quotas("t", json!({quota: null})).await;
+        undelete().await.ok();
+        assert_eq!(server.stats("t").await["vector_count"], 4);
+        server.set_quotas("t", json!({quota: most})).await;
+        server.admin("DELETE", WRITE, Value::Null).await;
+        server
+            .admin("DELETE", &format!("{TENANTS}/t"), Value::Null)
+            .await;
+        assert_eq!(undelete().await.status, 410);
+    }
+}
+
+#[tokio::test]
+async fn restore_in_place_may_shrink_a_namespace_above_its_quotas_but_not_grow_it() {
+    for kind in ["snapshots", "backups"] {
+        let server = Server::new().await;
+        for (name, ids) in [("small", 0..4), ("large", 4..8)] {
+            server.write(crate::branches::books(ids, 1)).await.ok();
+            server.create_named(kind, name).await.ok();
+        }
+        let lowered = json!({"max_vectors": 2, "max_storage_bytes": 9, "max_dimension": 1});
+        server.set_quotas("t", lowered).await;
+        let restore = async |name: &str| {
+            let path = format!("{kind}/{name}/restore");
+            server.below(OPERATOR, "POST", &path, Value::Null).await
+        };
+        restore("small").await.ok();
+        restore("large").await.refused(429, "Vector quota exceeded");
+        assert_eq!(server.stats("t").await["vector_count"], 4);
+    }
+}
+
+#[tokio::test]
+async fn first_write_above_the_storage_quota_creates_no_namespace() {
+    let server = Server::new().await;
+    server.create("t", json!({"max_storage_bytes": 100})).await;
+    server.admin("DELETE", WRITE, Value::Null).await;
+    for (method, path, body) in super::quotas::ways_in(1, 40) {
+        let refused = server.call(OPERATOR, method, &path, body).await;
+        refused.refused(429, "Storage quota exceeded");
+        let schema = server.below(OPERATOR, "GET", "schema", Value::Null).await;
+        assert_eq!(schema.status, 404, "{path}");
+    }
+}
+
+#[tokio::test]
+async fn buffered_run_of_a_load_obeys_a_quota_that_is_set_meanwhile() {
+    let server = Server::on_options(|options| options.bulk_bytes = 192 << 10).await;
+    server.create("t", json!({})).await;
+    let name = NamespaceName::parse("t").expect("a name");
+    let mut load = BulkLoad::new(&server.rig.engine, &name);
+    for ids in [0..1_000, 1_000..1_005, 1_005..1_020] {
+        let document = |id| Document {
+            id: RawValue::Int(id),
+            attributes: Vec::new(),
+        };
+        let batch = WriteBatch {
+            upserts: ids.map(document).collect(),
+            has_upserts: true,
+            ..WriteBatch::default()
+        };
+        load.write(&Arc::new(batch), None).await.expect("a batch");
+    }
+    assert!(load.is_buffering());
+    server.set_quotas("t", json!({"max_vectors": 1_010})).await;
+    let error = load.flush().await.expect_err("above the quota");
+    assert_eq!(error.code(), Code::QuotaExceeded);
+    assert_eq!(server.stats("t").await["vector_count"], 1_005);
+}
+
+#[tokio::test]
+async fn backups_of_a_deleted_tenant_need_an_operator_and_those_of_the_next_do_not() {
+    for is_deleted_by_user in [false, true] {
+        let mut server = Server::on_options(forgetful).await;
+        server.create("t", json!({})).await;
+        // Two incarnations of the first tenant.
+        for (id, name) in [(1, "older"), (2, "old")] {
+            server.admin("DELETE", WRITE, Value::Null).await;
+            server.write(upsert([id])).await.ok();
+            server.create_named("backups", name).await.ok();
+        }
+        if is_deleted_by_user {
+            server.admin("DELETE", WRITE, Value::Null).await;
+        }
+        server
+            .admin("DELETE", &format!("{TENANTS}/t"), Value::Null)
+            .await;
+        // The reaper has not run.
+        let undelete = server
+            .below(OPERATOR, "POST", "undelete", Value::Null)
+            .await;
+        assert_eq!(undelete.status, 410);
+        server.create("t", json!({})).await;
+        let key = server.scoped("next", "admin", &["t*"]).await;
+        let server = server.another().await;
+        server.write(upsert([3])).await.ok();
+        server.create_named("backups", "own").await.ok();
+        server.call(&key, "DELETE", WRITE, Value::Null).await.ok();
+        for (key, count) in [(key.as_str(), 1), (OPERATOR, 3)] {
+            let listed = server.below(key, "GET", "backups", Value::Null).await.ok();
+            assert_eq!(listed["backups"].as_array().map(Vec::len), Some(count));
+        }
+        for (method, rest, body) in [
+            ("GET", "/verify", Value::Null),
+            ("POST", "/restore", Value::Null),
+            ("POST", "/restore", json!({"target": "t2"})),
+            ("DELETE", "", Value::Null),
+        ] {
+            for name in ["older", "old"] {
+                let path = format!("backups/{name}{rest}");
+                let refused = server.below(&key, method, &path, body.clone()).await;
+                refused.refused(403, "before an operator deleted");
+            }
+            let path = format!("backups/own{rest}");
+            server.below(&key, method, &path, body).await.ok();
+        }
+        let restored = server.below(OPERATOR, "POST", "backups/old/restore", Value::Null);
+        assert_eq!(restored.await.ok()["rows"], 1);
+    }
+}
