@@ -222,12 +222,13 @@ async fn backups_beside_writes_and_merges_all_restore_to_their_states() {
 async fn snapshots_branches_and_copies_beside_writes_and_merges_hold_a_state_and_go_on() {
     let (mut rig, history) = (racing(1), History::default());
     let take = async {
-        let mut forks = Vec::new();
+        let (mut forks, mut n_later) = (Vec::new(), 0);
         for n in 0..10 {
             let name = format!("snapshot{n}");
             let seq = seq_of(&rig.ok("POST", "snapshots", json!({"name": name})).await);
             let path = format!("snapshots/{name}/restore");
-            rig.ok("POST", &path, json!({"target": name})).await;
+            let restored = rig.ok("POST", &path, json!({"target": name})).await;
+            n_later += u32::from(seq_of(&restored) > seq + 2);
             forks.push((name, seq..=seq));
             for field in ["branch_from_namespace", "copy_from_namespace"] {
                 let (name, first) = (format!("{field}{n}"), history.newest_seq());
@@ -235,6 +236,10 @@ async fn snapshots_branches_and_copies_beside_writes_and_merges_hold_a_state_and
                 forks.push((name, first..=seq_of(&forked)));
             }
         }
+        assert!(
+            n_later > 0,
+            "no snapshot has a segment newer than its position"
+        );
         forks
     };
     let forks = history.beside_writes(&rig, take).await;
