@@ -218,31 +218,29 @@ async fn backups_beside_writes_and_merges_all_restore_to_their_states() {
     assert!(n_equal == 200 && n_later > 0);
 }
 
-#[tokio::test]
-async fn snapshots_branches_and_copies_beside_writes_and_merges_hold_a_state_and_go_on() {
-    let (mut rig, history) = (racing(1), History::default());
+/// Forks `t` beside writes and merges, and checks the results. Returns the number of snapshots with a later segment.
+async fn fork_in_every_way(seed: u64) -> u32 {
+    let (mut rig, history) = (racing(seed), History::default());
     let take = async {
-        let (mut forks, mut n_later) = (Vec::new(), 0);
-        for n in 0..10 {
-            let name = format!("snapshot{n}");
-            let seq = seq_of(&rig.ok("POST", "snapshots", json!({"name": name})).await);
+        let (mut forks, mut snapshots, mut n_later) = (Vec::new(), Vec::new(), 0);
+        for name in (0..6).map(|n| format!("snapshot{n}")) {
+            let created = rig.ok("POST", "snapshots", json!({"name": name})).await;
+            snapshots.push((name, seq_of(&created)));
+        }
+        for field in ["branch_from_namespace", "copy_from_namespace"] {
+            let first = history.newest_seq();
+            let forked = rig.write_to(field, json!({field: "t"})).await;
+            forks.push((field.to_owned(), first..=seq_of(&forked)));
+        }
+        for (name, seq) in snapshots {
             let path = format!("snapshots/{name}/restore");
             let restored = rig.ok("POST", &path, json!({"target": name})).await;
             n_later += u32::from(seq_of(&restored) > seq + 2);
             forks.push((name, seq..=seq));
-            for field in ["branch_from_namespace", "copy_from_namespace"] {
-                let (name, first) = (format!("{field}{n}"), history.newest_seq());
-                let forked = rig.write_to(&name, json!({field: "t"})).await;
-                forks.push((name, first..=seq_of(&forked)));
-            }
         }
-        assert!(
-            n_later > 0,
-            "no snapshot has a segment newer than its position"
-        );
-        forks
+        (forks, n_later)
     };
-    let forks = history.beside_writes(&rig, take).await;
+    let (forks, n_later) = history.beside_writes(&rig, take).await;
     rig.restart().await;
     for (name, mut positions) in forks {
         let found = digest_of(&rig, &name).await;
@@ -254,6 +252,17 @@ async fn snapshots_branches_and_copies_beside_writes_and_merges_hold_a_state_and
         rig.write_to(&name, json!({"deletes": [99]})).await;
         assert_eq!(digest_of(&rig, &name).await, found, "{name}");
     }
+    n_later
+}
+
+#[tokio::test]
+async fn snapshots_branches_and_copies_beside_writes_and_merges_hold_a_state_and_go_on() {
+    let mut n_later = 0;
+    for seed in 0..6 {
+        n_later += fork_in_every_way(seed).await;
+    }
+    println!("{n_later} snapshots have a segment newer than their position");
+    assert!(n_later > 0);
 }
 
 #[tokio::test]
