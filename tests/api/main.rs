@@ -81,7 +81,7 @@ fn state_over(engine: Engine, settings: &Settings) -> App {
         max_body_bytes: BODY_BYTES_MAX,
         // A stalled machine must not fail these tests.
         request_timeout_ms: 600_000,
-        ..ServerSettings::default()
+        ..settings.server.clone()
     };
     App {
         engine,

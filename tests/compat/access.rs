@@ -1,11 +1,12 @@
-//! The values of the golden access log entry, checkpoint and usage record.
+//! The values of the golden access log entry, checkpoint, creator's record and usage record.
 
 use elacsym::format::access::{
-    AccessChange, AccessCheckpoint, AccessEntry, ApiKey, Role, TenantRecord, TenantStatus,
+    AccessChange, AccessCheckpoint, AccessEntry, ApiKey, CreatorRecord, NamespaceLimit,
+    Reservation, Role, TenantRecord, TenantStatus, closed_key, creator_prefix,
 };
 use elacsym::format::usage::{Usage, UsageRecord, delta_key};
-use elacsym::types::Timestamp;
 use elacsym::types::quota::Quotas;
+use elacsym::types::{NamespaceName, Timestamp};
 
 const NOW: Timestamp = Timestamp(1_767_225_600_000);
 
@@ -87,6 +88,33 @@ pub(crate) fn checkpoint() -> AccessCheckpoint {
         keys: [Role::Admin, Role::Read, Role::Write].map(key).into(),
         tenants: statuses.map(tenant).into(),
     }
+}
+
+pub(crate) fn creator(limit: NamespaceLimit) -> CreatorRecord {
+    let reservation = |(name, record): (&str, u64)| Reservation {
+        name: name.into(),
+        record,
+        at: NOW,
+    };
+    CreatorRecord {
+        creator: "acme-app".into(),
+        limit,
+        reservations: [("acme", 1), ("acme-eu", 3)].map(reservation).into(),
+    }
+}
+
+/// A changed key would lift every limit, or open every closed name.
+#[test]
+fn keys_of_creators_and_closed_names_stay() {
+    // The BLAKE3 test vector of the empty input.
+    assert_eq!(
+        creator_prefix(""),
+        "access/creators/af1349b9f5f9a1a6a0404dea36dcc949/"
+    );
+    assert_eq!(
+        closed_key(&NamespaceName::parse("acme").expect("a name")),
+        "access/closed/acme!"
+    );
 }
 
 pub(crate) fn usage() -> UsageRecord {

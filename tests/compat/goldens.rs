@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use elacsym::error::Result;
+use elacsym::format::access::NamespaceLimit;
 use elacsym::format::record::{self, Genesis, Hint, Marker, NameRecord, Record, StoreRecord};
 use elacsym::format::segment::Footer;
 use elacsym::format::wal::{self, Slot};
@@ -93,6 +94,23 @@ pub(crate) const GOLDENS: &[Golden] = &[
         "checkpoint",
         || record::encode(&access::checkpoint()),
         |bytes| Ok(access::checkpoint() == decode("checkpoint", bytes)?),
+    ),
+    enveloped(
+        "creator-max",
+        || record::encode(&access::creator(NamespaceLimit::Max(10))),
+        |bytes| Ok(access::creator(NamespaceLimit::Max(10)) == decode("creator-max", bytes)?),
+    ),
+    enveloped(
+        "creator-default",
+        || record::encode(&access::creator(NamespaceLimit::Default)),
+        |bytes| Ok(access::creator(NamespaceLimit::Default) == decode("creator-default", bytes)?),
+    ),
+    enveloped(
+        "creator-unlimited",
+        || record::encode(&access::creator(NamespaceLimit::Unlimited)),
+        |bytes| {
+            Ok(access::creator(NamespaceLimit::Unlimited) == decode("creator-unlimited", bytes)?)
+        },
     ),
     enveloped(
         "usage",

@@ -250,9 +250,10 @@ fn strange_reserved_byte_of_a_header_is_an_unknown_format() {
     }
 }
 
-/// Fields that hold maps with arbitrary keys. `change` maps the name of a variant to its fields.
-const MAPS: [&str; 11] = [
+/// Fields that hold maps with arbitrary keys. `change` and `limit` map the name of a variant to its fields.
+const MAPS: [&str; 12] = [
     "change",
+    "limit",
     "namespaces",
     "config",
     "settings",

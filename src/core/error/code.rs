@@ -20,7 +20,7 @@ pub enum Code {
     BodyTooLarge,
     /// A write by filter matches more than one commit can hold.
     ByFilterTooMuch,
-    /// A page of another origin opened a WebSocket on a server without API keys.
+    /// The request's origin or host is not allowed.
     CrossOrigin,
     /// The cursor is corrupt or belongs to another query.
     CursorInvalid,

@@ -1,4 +1,5 @@
-//! The access log: every change to API keys and tenants, in one sequence, and its checkpoints.
+//! The access log: every change to API keys and tenants, in one sequence, and its checkpoints. Beside it, the records that decide
+//! who may create a namespace.
 //!
 //! Format: `docs/format/access.md`.
 
@@ -6,13 +7,28 @@ use serde::{Deserialize, Serialize};
 
 use super::frame::ObjectKind;
 use super::record::Record;
-use crate::types::Timestamp;
 use crate::types::quota::Quotas;
+use crate::types::{NamespaceName, Timestamp};
 
 /// Prefix of the entries, which list oldest first.
 pub const ENTRIES: &str = "access/log/";
 /// Prefix of the checkpoints, which list oldest first.
 pub const CHECKPOINTS: &str = "access/checkpoints/";
+/// Prefix of the records of all creators.
+pub const CREATORS: &str = "access/creators/";
+
+/// The prefix of a creator's records, which list oldest first. The name is hashed, since a token's subject may be any text.
+pub fn creator_prefix(creator: &str) -> String {
+    format!(
+        "{CREATORS}{:.32}/",
+        blake3::hash(creator.as_bytes()).to_hex().as_str()
+    )
+}
+
+/// The key of the empty object that reserves a name for operators.
+pub fn closed_key(name: &NamespaceName) -> String {
+    format!("access/closed/{name}!")
+}
 
 /// The key of an entry or checkpoint below its prefix. Entries are numbered from 1.
 pub fn key(prefix: &str, seq: u64) -> String {
@@ -170,6 +186,47 @@ pub struct AccessCheckpoint {
     pub keys: Vec<ApiKey>,
     /// The tenants, by id.
     pub tenants: Vec<TenantRecord>,
+}
+
+/// The limit on the namespaces that a key creates.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum NamespaceLimit {
+    /// The limit of the server's default tier.
+    #[default]
+    Default,
+    /// No limit.
+    Unlimited,
+    /// At most this many.
+    Max(u64),
+}
+
+/// A namespace that counts against its creator's limit.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Reservation {
+    /// The name of the namespace.
+    pub name: String,
+    /// The number of the name record that creates it.
+    pub record: u64,
+    /// The time, by the writer's clock.
+    pub at: Timestamp,
+}
+
+/// The limit of a key or a token's subject, and the namespaces that count against it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct CreatorRecord {
+    /// The name of the key, or `jwt:` and the subject.
+    pub creator: String,
+    /// The limit.
+    pub limit: NamespaceLimit,
+    /// The namespaces, oldest first. Some may have been deleted since.
+    pub reservations: Vec<Reservation>,
+}
+
+impl Record for CreatorRecord {
+    const KIND: ObjectKind = ObjectKind::Creator;
 }
 
 impl Record for AccessEntry {

@@ -56,6 +56,8 @@ pub enum ObjectKind {
     AccessCheckpoint = 15,
     /// Usage counters.
     Usage = 16,
+    /// The namespaces that a key or a token's subject has created.
+    Creator = 17,
 }
 
 /// Wraps a payload of level 1.

@@ -7,6 +7,9 @@ use serde::{Deserialize, Serialize};
 use super::{AttributeType, NamespaceSchema};
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
 
+/// The largest limit on the namespaces of one creator, whose record lists them all.
+pub const NAMESPACE_LIMIT_MAX: u64 = 10_000;
+
 /// The quotas of a namespace; `None` is unlimited.
 #[derive(Debug, Clone, Copy, PartialEq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -60,6 +63,15 @@ impl Tier {
         Self::ALL
             .into_iter()
             .find(|tier| tier.name().eq_ignore_ascii_case(text))
+    }
+
+    /// The number of namespaces that a key or a token's subject may create; `None` is unlimited.
+    pub fn max_namespaces(self) -> Option<u64> {
+        match self {
+            Self::Free => Some(10),
+            Self::Pro => Some(1_000),
+            Self::Enterprise => None,
+        }
     }
 
     /// The tier's quotas.

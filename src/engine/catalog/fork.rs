@@ -24,7 +24,7 @@ use crate::lsm::state::Lifecycle;
 use crate::lsm::{Checkpoint, Entry, Parent, Snapshot, State};
 use crate::maintain;
 use crate::manifest::{self, pins};
-use crate::namespace::{Log, Namespace, not_found, snapshot_in};
+use crate::namespace::{Log, Namespace, admit_creation, not_found, snapshot_in};
 use crate::store::{Ownership, create_once};
 use crate::types::{NamespaceId, NamespaceName, Timestamp};
 
@@ -70,12 +70,13 @@ impl Catalog {
         }
     }
 
-    /// Begins a fork. Errors: `Unavailable`, `OutcomeUnknown`; neither leaves anything visible.
+    /// Begins a fork. Errors: the creation guard's, `Unavailable`, `OutcomeUnknown`; none leaves anything visible.
     pub(crate) async fn begin_fork(
         self: &Arc<Self>,
         vacancy: Vacancy,
         parent: Option<NamespaceId>,
     ) -> Result<Fork> {
+        admit_creation(&vacancy.name, vacancy.record, false).await?;
         let shared = &self.shared;
         let id = NamespaceId(Uuid::from_u128(shared.entropy.next_u128()));
         let name = vacancy.name.to_string();
@@ -217,6 +218,9 @@ impl Fork {
             Arc::clone(&log.state),
         );
         let Vacancy { name, record, .. } = self.vacancy.clone();
+        if let Err(error) = admit_creation(&name, record, true).await {
+            return Err(self.fail(error).await);
+        }
         match name::put_record(
             &*shared.bucket,
             &name,

@@ -15,7 +15,7 @@ use crate::format::record::NameRecord;
 use crate::lsm::state::Lifecycle;
 use crate::lsm::{Entry, State};
 use crate::maintain;
-use crate::namespace::{Namespace, not_found, purged};
+use crate::namespace::{Namespace, admit_creation, not_found, purged};
 use crate::store::Ownership;
 use crate::types::quota::{Footprint, Quotas};
 use crate::types::{NamespaceId, NamespaceName, Timestamp};
@@ -124,6 +124,7 @@ impl Catalog {
             let footprint = namespace.footprint(&namespace.view()).await?;
             quotas.check_growth(Footprint::default(), footprint)?;
         }
+        admit_creation(name, next, true).await?;
         let restored = NameRecord::Restored { namespace: id };
         if let Ownership::Other(_) = name::put_record(bucket, name, next, restored).await? {
             return Ok(Attempt::Again);

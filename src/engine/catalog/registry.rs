@@ -17,8 +17,8 @@ use crate::lsm::naming::{self, Step};
 use crate::lsm::{Entry, Rotation, State};
 use crate::maintain;
 use crate::namespace::{
-    FreshView, Log, Namespace, NodeState, Speculation, TailAnchor, TailLoad, View, load_tail,
-    not_found, open_log, purged, while_proving,
+    FreshView, Log, Namespace, NodeState, Speculation, TailAnchor, TailLoad, View, admit_creation,
+    load_tail, not_found, open_log, purged, while_proving,
 };
 use crate::store::{Ownership, StoreKind, create_once};
 use crate::telemetry::Span;
@@ -104,6 +104,7 @@ impl Catalog {
             match self.resolve_live::<()>(name, None).await? {
                 Ok(found) => return Ok(self.keep(found.namespace)),
                 Err(next_record) => {
+                    admit_creation(name, next_record, true).await?;
                     let created = self.create(name, next_record).boxed().await;
                     self.shared.writable.note(&created, RECORD_BYTES);
                     if let Some(created) = created? {

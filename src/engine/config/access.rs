@@ -39,12 +39,23 @@ pub struct JwtSettings {
     /// The required `aud`. Default none; needed with `jwks`, since an issuer also signs tokens for other services.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub audience: Option<String>,
+    /// Further accepted values of `iss`. Default none.
+    pub other_issuers: Vec<String>,
+    /// Further accepted audiences. Default none.
+    pub other_audiences: Vec<String>,
+    /// The claim that names the audience. Default `aud`; Cognito's access tokens have `client_id` instead.
+    pub audience_claim: String,
     /// Tolerated clock skew, seconds. Default 60.
     pub leeway_secs: u64,
     /// The claim that lists scopes. Default `scope`, as in RFC 9068.
     pub scope_claim: String,
     /// Rules `value=role:namespaces` for the values of that claim. Default none: the values are scopes themselves.
     pub scope_map: Vec<String>,
+    /// A filter for every token, as JSON, in which a value `"{claim}"` stands for that claim. Default none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub filter: Option<String>,
+    /// Whether a token without a filter is refused. Default no: a filter leaves a token only the role `read`.
+    pub require_filter: bool,
     /// Interval between reads of the key set, seconds. Default 300; an unknown key id causes an earlier one.
     pub refresh_secs: u64,
 }
@@ -55,9 +66,14 @@ impl Default for JwtSettings {
             jwks: None,
             issuer: None,
             audience: None,
+            other_issuers: Vec::new(),
+            other_audiences: Vec::new(),
+            audience_claim: "aud".to_owned(),
             leeway_secs: 60,
             scope_claim: "scope".to_owned(),
             scope_map: Vec::new(),
+            filter: None,
+            require_filter: false,
             refresh_secs: 300,
         }
     }
@@ -80,7 +96,7 @@ pub struct TlsSettings {
 /// `[quota]`: quotas.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]
 pub struct QuotaSettings {
-    /// The tier of namespaces without quotas of their own. Default `enterprise`: unlimited.
+    /// The tier of namespaces, keys and tokens without quotas of their own. Default `enterprise`: unlimited.
     pub default_tier: Tier,
     /// The number of servers among which rates and concurrent queries are divided. Default 0: those that are running.
     pub servers: u64,

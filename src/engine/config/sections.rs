@@ -30,6 +30,11 @@ pub struct ServerSettings {
     pub idle_timeout_ms: u64,
     /// The web console. Default `on`: it can do nothing that the API does not allow.
     pub console: ConsoleMode,
+    /// Origins whose pages may call the API from a browser, or `*`. Default none: only the server's own pages.
+    pub allowed_origins: Vec<String>,
+    /// Host names at which a server without keys answers, or `*`. Default none: only `localhost` and IP addresses, which no
+    /// foreign page can make its own through DNS.
+    pub allowed_hosts: Vec<String>,
 }
 
 impl Default for ServerSettings {
@@ -44,6 +49,8 @@ impl Default for ServerSettings {
             max_connections: 10_000,
             idle_timeout_ms: 75_000,
             console: ConsoleMode::On,
+            allowed_origins: Vec::new(),
+            allowed_hosts: Vec::new(),
         }
     }
 }

@@ -74,6 +74,7 @@ fn table_of_keys_holds_every_field() {
         &mut jwt.jwks,
         &mut jwt.issuer,
         &mut jwt.audience,
+        &mut jwt.filter,
         &mut tls.cert,
         &mut tls.key,
         &mut tls.client_ca,

@@ -14,6 +14,7 @@ pub fn violations(settings: &Settings) -> Vec<String> {
     let mut found = Vec::new();
     check_positive(settings, &mut found);
     check_access(settings, &mut found);
+    check_browsers(settings, &mut found);
     check_digests(&settings.auth, &mut found);
     check_bodies(&settings.server, &mut found);
     check_storage(&settings.storage, &mut found);
@@ -117,6 +118,9 @@ fn check_access(settings: &Settings, found: &mut Vec<String>) {
     if given.contains(&true) && given.contains(&false) {
         found.push("`jwt.jwks`, `jwt.issuer` and `jwt.audience`: expected all or none".to_owned());
     }
+    if jwt.jwks.is_none() && (jwt.filter.is_some() || jwt.require_filter) {
+        found.push("`jwt.filter` and `jwt.require_filter` need `jwt.jwks`".to_owned());
+    }
     if tls.cert.is_some() != tls.key.is_some() {
         found.push("`tls.cert` and `tls.key`: expected both or neither".to_owned());
     }
@@ -130,6 +134,45 @@ fn check_access(settings: &Settings, found: &mut Vec<String>) {
             server.listen
         ));
     }
+}
+
+fn check_browsers(settings: &Settings, found: &mut Vec<String>) {
+    for origin in &settings.server.allowed_origins {
+        if origin == "*" && settings.is_open() {
+            found.push(
+                "`server.allowed_origins` has `*`, so any web page could read and change a server without keys: list the origins, \
+                 or set `auth.key_digests`"
+                    .to_owned(),
+            );
+        } else if origin != "*" && !is_origin(origin) {
+            found.push(format!(
+                "`server.allowed_origins`: expected an origin as browsers send it, such as `https://app.example.com` or \
+                 `http://localhost:5173`, without a path, a wildcard or the default port, found `{origin}`"
+            ));
+        }
+    }
+    for host in &settings.server.allowed_hosts {
+        let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+        if host != "*" && (host.is_empty() || !host.bytes().all(is_legal)) {
+            found.push(format!(
+                "`server.allowed_hosts`: expected a name such as `search.internal`, without a scheme or port, found `{host}`"
+            ));
+        }
+    }
+}
+
+/// Whether a browser could send this text as `Origin`. Other schemes than HTTP are those of extensions and desktop applications.
+fn is_origin(text: &str) -> bool {
+    let is_serialized = |url: url::Url| {
+        let port = url
+            .port()
+            .map(|port| format!(":{port}"))
+            .unwrap_or_default();
+        url.host_str().is_some_and(|host| {
+            text.eq_ignore_ascii_case(&format!("{}://{host}{port}", url.scheme()))
+        })
+    };
+    !text.contains('*') && url::Url::parse(text).is_ok_and(is_serialized)
 }
 
 fn check_digests(auth: &AuthSettings, found: &mut Vec<String>) {

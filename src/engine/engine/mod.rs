@@ -49,6 +49,7 @@ pub use crate::namespace::{
     BackupOptions, Compaction, DirtyNote, EngineOptions, GarbageCollection, IdempotencyKey,
     QuotaSource, RecentMerges, RemoteOptions, WarmProgress, World, WriteLimits,
 };
+pub use crate::namespace::{Creation, CreationGuard, with_creation_guard};
 pub use crate::read::{Estimate, StoreCost};
 pub use crate::rows::Fields;
 pub use crate::rows::raw::datetime as parse_datetime;

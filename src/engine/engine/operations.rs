@@ -16,6 +16,7 @@ use crate::error::{Code, Error, ErrorKind, Result};
 use crate::history::backup::BackupReport;
 use crate::history::{CopyReport, MergeReport, UndoReport};
 use crate::maintain::CompactionReport;
+use crate::namespace::inherit_creation_guard;
 use crate::telemetry::Span;
 use crate::types::{NamespaceName, Timestamp};
 
@@ -170,7 +171,8 @@ impl Engine {
         name: &NamespaceName,
         work: BoxFuture<'static, Result<Report>>,
     ) -> Result<Arc<Operation>> {
-        self.spawn_operation(name, false, Span::current().scope(work).boxed())
+        let work = inherit_creation_guard(Span::current().scope(work));
+        self.spawn_operation(name, false, work.boxed())
     }
 
     fn spawn_operation(

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::{Engine, Location, QuotaSource};
+use crate::catalog::name;
+use crate::error::Result;
 use crate::format::usage::Usage;
 use crate::store::Bucket;
 use crate::types::{Clock, Entropy, NamespaceName};
@@ -29,6 +31,11 @@ impl Engine {
     /// Takes the usage since the last call.
     pub fn take_usage(&self) -> BTreeMap<NamespaceName, Usage> {
         self.shared.ledger.take()
+    }
+
+    /// The number of a name's records: one for each creation and deletion. Opens nothing. Errors: `Unavailable`, `Corrupted`.
+    pub async fn count_name_records(&self, name: &NamespaceName) -> Result<u64> {
+        Ok(name::look(&*self.shared.bucket, name).await?.0)
     }
 
     /// Whether a copy from `location` reads the engine's own bucket.

@@ -38,8 +38,10 @@ pub(crate) use self::log::{Log, LogGuard};
 pub(crate) use self::lost::{
     MissingObject, RESTARTS_MAX, classify_missing, degraded, is_missing, of_segment, segment_in,
 };
+pub use self::node::{Creation, CreationGuard, with_creation_guard};
 pub(crate) use self::node::{HistoryRoom, NodeState, RecallFloor, SEGMENTS_AT_ONCE};
 pub use self::node::{QuotaSource, WarmProgress, World};
+pub(crate) use self::node::{admit_creation, inherit_creation_guard};
 pub(crate) use self::open::{TailAnchor, TailLoad, load_tail, open_log, open_log_at};
 pub use self::options::{
     BackupOptions, Compaction, EngineOptions, GarbageCollection, RemoteOptions, WriteLimits,

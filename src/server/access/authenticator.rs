@@ -7,6 +7,7 @@ use super::directory::KeyLookup;
 use super::jwks::KeySet;
 use super::keyring::{Keyring, digest, hex};
 use super::keys::SECRET_PREFIX;
+use super::pacer::Pacer;
 use super::{AccessLog, Principal, unauthenticated};
 use crate::config::Settings;
 use crate::error::{Error, Result};
@@ -20,6 +21,7 @@ const STALE_MS: u64 = 10_000;
 pub struct Authenticator {
     pub(super) keyring: Keyring,
     pub(super) log: Arc<AccessLog>,
+    pacer: Pacer,
     tokens: Option<(KeySet, ClaimRules)>,
     /// The principal of requests without a known key; `None` unless the server is open.
     anonymous: Option<Arc<Principal>>,
@@ -38,6 +40,7 @@ impl Authenticator {
         Ok(Self {
             keyring: Keyring(settings.auth.key_digests.clone()),
             log,
+            pacer: Pacer::new(Arc::clone(clock)),
             tokens: tokens.transpose()?,
             anonymous: settings
                 .is_open()
@@ -100,7 +103,7 @@ impl Authenticator {
         };
         // Another server may just have created the key.
         if !self.log.is_fresh(self.trusted_ms) || matches!(find(), KeyLookup::Unknown) {
-            self.refresh().await?;
+            self.pacer.refresh(&self.log).await?;
         }
         match find() {
             KeyLookup::Valid(principal) => Ok(principal),
@@ -121,19 +124,9 @@ impl Authenticator {
         let principal = rules.principal(&keys.verify(token).await?, self.log.now())?;
         // The token's namespace may have been suspended.
         if !self.log.is_fresh(self.trusted_ms) {
-            self.refresh().await?;
+            self.pacer.refresh(&self.log).await?;
         }
         Ok(Arc::new(principal))
-    }
-
-    /// Refreshes the log. The cause of a failure is logged, but not told to a caller who is not authenticated yet.
-    async fn refresh(&self) -> Result<()> {
-        let hide = |error: Error| {
-            Error::unavailable("the server cannot read its access log")
-                .with_source(error)
-                .with_retry_after_ms(1_000)
-        };
-        self.log.refresh().await.map_err(hide)
     }
 }
 

@@ -2,15 +2,13 @@
 
 use serde_json::Value;
 
-use super::principal::{Grant, Principal, parse_policy};
+use super::principal::{Grant, Principal, TOKEN_PREFIX};
+use super::token_policy::PolicyRules;
 use super::unauthenticated;
 use crate::config::JwtSettings;
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::types::{NamespaceName, Timestamp};
 
-/// The claims of a row security policy.
-const FILTER: &str = "elacsym:filter";
-const HIDDEN_ATTRIBUTES: &str = "elacsym:hidden_attributes";
 /// Characters of `sub` that name the principal in logs and commits.
 const SUBJECT_CHARS_MAX: usize = 128;
 
@@ -20,97 +18,108 @@ pub(super) struct ClaimRules {
     settings: JwtSettings,
     /// Values of the scope claim, each with a scope that may name other claims in braces.
     map: Vec<(String, String)>,
+    /// The claims that the scopes insert, each with a character that follows it in any of them.
+    separators: Vec<(String, char)>,
+    policy: PolicyRules,
 }
 
 impl ClaimRules {
-    /// Errors: `InvalidRequest` for a rule of `jwt.scope_map`.
+    /// Errors: `InvalidRequest` for `jwt.filter` or a rule of `jwt.scope_map`.
     pub(super) fn new(settings: &JwtSettings) -> Result<Self> {
         let parse = |rule: &String| {
             let is_scope = |scope: &str| {
                 expand(scope, |_| Some("a".to_owned()))
                     .is_some_and(|scope| Grant::parse(&scope).is_ok())
             };
-            let (value, scope) = rule.rsplit_once('=').filter(|(_, scope)| is_scope(scope.trim())).ok_or_else(|| {
-                let message = format!("`jwt.scope_map`: expected a rule such as `support=read:acme-*`, found `{rule}`");
-                Error::new(ErrorKind::InvalidRequest, Code::InvalidConfig, message)
-            })?;
+            let (value, scope) = rule
+                .rsplit_once('=')
+                .filter(|(_, scope)| is_scope(scope.trim()))
+                .ok_or_else(|| {
+                    invalid_setting(
+                        "jwt.scope_map",
+                        &format!("expected a rule such as `support=read:acme-*`, found `{rule}`"),
+                    )
+                })?;
             Ok((value.trim().to_owned(), scope.trim().to_owned()))
         };
+        let map: Vec<_> = settings
+            .scope_map
+            .iter()
+            .map(parse)
+            .collect::<Result<_>>()?;
+        let mut configured = vec![
+            settings.scope_claim.clone(),
+            settings.audience_claim.clone(),
+        ];
+        let mut separators = Vec::new();
+        for (_, scope) in &map {
+            if scope.contains("}*") || scope.contains("}{") {
+                tracing::warn!(
+                    scope,
+                    "a rule of `jwt.scope_map` has no separator after a claim, so `acme` reaches `acmecorp`"
+                );
+            }
+            for (path, rest) in scope.split('{').filter_map(|part| part.split_once('}')) {
+                configured.push(path.to_owned());
+                separators.extend(rest.chars().next().map(|next| (path.to_owned(), next)));
+            }
+        }
         Ok(Self {
             settings: settings.clone(),
-            map: settings
-                .scope_map
-                .iter()
-                .map(parse)
-                .collect::<Result<_>>()?,
+            map,
+            separators,
+            policy: PolicyRules::new(settings, configured)?,
         })
     }
 
     /// Checks the claims of a token whose signature is valid. Errors: `Unauthenticated`, naming the claim.
     pub(super) fn principal(&self, claims: &Value, now: Timestamp) -> Result<Principal> {
         self.check(claims, now)?;
-        // A policy that is misspelled or cannot be read must not be ignored.
-        let is_ours = |name: &&String| name.to_ascii_lowercase().starts_with("elacsym");
-        let mut ours = claims
-            .as_object()
-            .into_iter()
-            .flat_map(|claims| claims.keys())
-            .filter(is_ours);
-        if let Some(name) = ours.find(|name| {
-            ![FILTER, HIDDEN_ATTRIBUTES].contains(&name.as_str())
-                && !self.settings.scope_claim.starts_with(*name)
-        }) {
-            return Err(unauthenticated(format!(
-                "the token has the unknown claim `{name:.100}`: expected `{FILTER}` or `{HIDDEN_ATTRIBUTES}`"
-            )));
-        }
-        let hidden: Vec<String> = match claims.get(HIDDEN_ATTRIBUTES) {
-            Some(names) => serde_json::from_value(names.clone())
-                .map_err(|_| wrong(HIDDEN_ATTRIBUTES, "a list of names"))?,
-            None => Vec::new(),
-        };
-        let policy = parse_policy(claims.get(FILTER), &hidden);
-        let subject = claims["sub"]
+        let restrictions = self.policy.restrictions(claims)?;
+        let subject: String = claims["sub"]
             .as_str()
             .unwrap_or_default()
             .chars()
-            .filter(|letter| !letter.is_control());
+            .filter(|letter| !letter.is_control())
+            .take(SUBJECT_CHARS_MAX)
+            .collect();
+        let (grants, withheld) = self.grants(claims);
         Ok(Principal {
-            name: Some(
-                format!(
-                    "jwt:{}",
-                    subject.take(SUBJECT_CHARS_MAX).collect::<String>()
-                )
-                .into(),
-            ),
-            grants: self.grants(claims),
-            policy: policy.map_err(|error| {
-                unauthenticated(format!(
-                    "the token's row security policy is invalid: {}",
-                    error.message()
-                ))
-            })?,
+            name: Some(format!("{TOKEN_PREFIX}{subject}").into()),
+            grants,
+            policy: restrictions.policy,
+            max_namespaces: restrictions.max_namespaces,
+            withheld,
         })
     }
 
     fn check(&self, claims: &Value, now: Timestamp) -> Result<()> {
         let JwtSettings {
             issuer,
+            other_issuers,
             audience,
+            other_audiences,
+            audience_claim,
             leeway_secs,
             ..
         } = &self.settings;
-        if claims["iss"].as_str() != issuer.as_deref() {
-            return Err(wrong("iss", "the value of `jwt.issuer`"));
+        let mut issuers = issuer.iter().chain(other_issuers);
+        if !issuers.any(|issuer| claims["iss"] == *issuer) {
+            return Err(wrong(
+                "iss",
+                "a value of `jwt.issuer` or `jwt.other_issuers`",
+            ));
         }
-        let audiences = claims["aud"]
+        let stated = claim(claims, audience_claim);
+        let stated = stated
             .as_array()
-            .map_or(std::slice::from_ref(&claims["aud"]), Vec::as_slice);
-        if !audiences
-            .iter()
-            .any(|one| one.as_str() == audience.as_deref())
-        {
-            return Err(wrong("aud", "the value of `jwt.audience`"));
+            .map_or(std::slice::from_ref(stated), Vec::as_slice);
+        let mut audiences = audience.iter().chain(other_audiences);
+        if !audiences.any(|audience| stated.iter().any(|value| value == audience)) {
+            return Err(wrong(
+                audience_claim,
+                "a value of `jwt.audience` or `jwt.other_audiences`, in the claim that `jwt.audience_claim` names",
+            ));
         }
         let (now, leeway) = (now.0 as f64 / 1e3, *leeway_secs as f64);
         let time = |name: &str| {
@@ -133,44 +142,59 @@ impl ClaimRules {
         Ok(())
     }
 
-    /// The grants of the scope claim. Values for other services, such as `openid`, are skipped.
-    fn grants(&self, claims: &Value) -> Vec<Grant> {
+    /// The grants of the scope claim, and the reason if one is withheld. Values for other services, such as `openid`, are skipped.
+    fn grants(&self, claims: &Value) -> (Vec<Grant>, Option<String>) {
         let values: Vec<&str> = match claim(claims, &self.settings.scope_claim) {
             Value::String(words) => words.split_whitespace().collect(),
             Value::Array(items) => items.iter().filter_map(Value::as_str).collect(),
             _ => Vec::new(),
         };
         if self.map.is_empty() {
-            return values.into_iter().flat_map(Grant::parse).collect();
+            return (values.into_iter().flat_map(Grant::parse).collect(), None);
         }
         // A value that is no name, such as `*` or an empty one, must not widen the scope.
-        let name = |path: &str| {
+        let mut withheld = None;
+        let mut name = |path: &str| {
             let value = claim(claims, path);
             let text = value
                 .as_u64()
                 .map(|number| number.to_string())
                 .or(value.as_str().map(str::to_owned));
-            text.filter(|text| NamespaceName::parse(text).is_ok())
+            let text = text.filter(|text| NamespaceName::parse(text).is_ok())?;
+            // Under `{org}.*`, the namespaces of `acme.eu` would lie within those of `acme`.
+            let mut separators = self.separators.iter();
+            match separators
+                .find(|(inserted, separator)| inserted == path && text.contains(*separator))
+            {
+                Some((_, separator)) => {
+                    withheld = Some(format!(
+                        "its claim `{path}` contains `{separator}`, which follows that claim in `jwt.scope_map`: use another separator"
+                    ));
+                    None
+                }
+                None => Some(text),
+            }
         };
         let rules = self
             .map
             .iter()
             .filter(|(value, _)| value == "*" || values.contains(&value.as_str()));
-        rules
-            .filter_map(|(_, scope)| Grant::parse(&expand(scope, name)?).ok())
-            .collect()
+        let grants = rules
+            .filter_map(|(_, scope)| Grant::parse(&expand(scope, &mut name)?).ok())
+            .collect();
+        (grants, withheld)
     }
 }
 
 /// The claim of this name, or else at this dotted path.
-fn claim<'a>(claims: &'a Value, path: &str) -> &'a Value {
+pub(super) fn claim<'a>(claims: &'a Value, path: &str) -> &'a Value {
     claims
         .get(path)
         .unwrap_or_else(|| path.split('.').fold(claims, |object, key| &object[key]))
 }
 
 /// Replaces each `{claim}`; `None` if one has no value.
-fn expand(template: &str, value_of: impl Fn(&str) -> Option<String>) -> Option<String> {
+fn expand(template: &str, mut value_of: impl FnMut(&str) -> Option<String>) -> Option<String> {
     let mut parts = template.split('{');
     let mut text = parts.next()?.to_owned();
     for part in parts {
@@ -180,8 +204,16 @@ fn expand(template: &str, value_of: impl Fn(&str) -> Option<String>) -> Option<S
     Some(text)
 }
 
-fn wrong(claim: &str, expected: &str) -> Error {
+pub(super) fn wrong(claim: &str, expected: &str) -> Error {
     unauthenticated(format!(
-        "the token's `{claim}` claim is missing or wrong: expected {expected}"
+        "the token's `{claim:.100}` claim is missing or wrong: expected {expected}"
     ))
+}
+
+pub(super) fn invalid_setting(key: &str, message: &str) -> Error {
+    Error::new(
+        ErrorKind::InvalidRequest,
+        Code::InvalidConfig,
+        format!("`{key}`: {message}"),
+    )
 }

@@ -179,6 +179,8 @@ pub(super) fn principal_of(key: &ApiKey) -> Result<Principal> {
         name: Some(key.name.as_str().into()),
         grants: grants.map_err(|error| error.within("`namespaces`"))?,
         policy: parse_policy(filter.as_ref(), &key.hidden_attributes)?,
+        max_namespaces: None,
+        withheld: None,
     })
 }
 

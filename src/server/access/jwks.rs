@@ -3,8 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use jsonwebtoken::jwk::{Jwk, PublicKeyUse};
-use jsonwebtoken::{AlgorithmFamily, DecodingKey, Header, Validation};
+use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey};
 use parking_lot::RwLock;
 use serde_json::Value;
 use tokio::sync::Mutex as AsyncMutex;
@@ -35,13 +37,71 @@ struct SigningKey {
     key: DecodingKey,
 }
 
-/// An issuer's public keys. A failed read keeps the earlier ones.
+/// The parts of a token, unverified.
+struct Token<'a> {
+    algorithm: Algorithm,
+    key_id: Option<String>,
+    claims: &'a str,
+    /// The header and the claims, as they were signed.
+    message: &'a str,
+    signature: &'a str,
+}
+
+impl<'a> Token<'a> {
+    fn parse(text: &'a str) -> Result<Self> {
+        let (message, signature) = text.rsplit_once('.').ok_or_else(not_a_token)?;
+        let (header, claims) = message.split_once('.').ok_or_else(not_a_token)?;
+        let header = decode_object(header)?;
+        if header.get("crit").is_some() {
+            return Err(unauthenticated(
+                "the token has critical extensions, which are not supported",
+            ));
+        }
+        Ok(Self {
+            algorithm: header["alg"].as_str().and_then(parse_algorithm).ok_or_else(|| {
+                unauthenticated(
+                    "the token is not a signed JWT: expected an `alg` of RS256 to RS512, PS256 to PS512, ES256, ES384, EdDSA or Ed25519",
+                )
+            })?,
+            key_id: header["kid"].as_str().map(str::to_owned),
+            claims,
+            message,
+            signature,
+        })
+    }
+
+    fn is_signed_by(&self, key: &DecodingKey) -> bool {
+        jsonwebtoken::crypto::verify(self.signature, self.message.as_bytes(), key, self.algorithm)
+            .unwrap_or(false)
+    }
+}
+
+/// RFC 9864 renames `EdDSA` to `Ed25519`.
+fn parse_algorithm(name: &str) -> Option<Algorithm> {
+    match name {
+        "Ed25519" => Some(Algorithm::EdDSA),
+        _ => name.parse().ok(),
+    }
+}
+
+fn decode_object(part: &str) -> Result<Value> {
+    let bytes = URL_SAFE_NO_PAD.decode(part).map_err(|_| not_a_token())?;
+    let json = serde_json::from_slice(&bytes).ok();
+    json.filter(Value::is_object).ok_or_else(not_a_token)
+}
+
+fn not_a_token() -> Error {
+    unauthenticated("the token is not a signed JWT")
+}
+
+/// An issuer's public keys. A failed read keeps the earlier ones; a set without keys revokes them.
 #[derive(Debug)]
 pub(super) struct KeySet {
     source: Source,
     refresh_ms: u64,
     clock: Arc<dyn Clock>,
-    keys: RwLock<Vec<SigningKey>>,
+    /// `None` until a read succeeds.
+    keys: RwLock<Option<Vec<SigningKey>>>,
     /// The monotonic time of the last read that a token caused.
     retried_at_ms: AsyncMutex<Option<u64>>,
 }
@@ -102,50 +162,42 @@ impl KeySet {
         }
     }
 
-    /// Verifies a token's signature and returns its claims, unchecked. Errors: `Unauthenticated`; `Unavailable` without keys.
+    /// Verifies a token's signature and returns its claims, unchecked.
+    ///
+    /// Errors: `Unauthenticated`; `Unavailable` if the set was never read.
     pub(super) async fn verify(&self, token: &str) -> Result<Value> {
-        let header = jsonwebtoken::decode_header(token)
-            .map_err(|_| unauthenticated("the token is not a signed JWT"))?;
-        if header.crit.is_some() {
+        let token = Token::parse(token)?;
+        if self.keys_for(&token).is_none_or(|keys| keys.is_empty()) {
+            self.retry().await;
+        }
+        let keys = self.keys_for(&token).ok_or_else(|| {
+            Error::unavailable("the server cannot read the keys of the token's issuer")
+                .with_retry_after_ms(RETRY_MS)
+        })?;
+        if !keys.iter().any(|key| token.is_signed_by(key)) {
             return Err(unauthenticated(
-                "the token has critical extensions, which are not supported",
+                "the token's signature matches no key of the issuer",
             ));
         }
-        let mut keys = self.keys_for(&header);
-        if keys.is_empty() {
-            self.retry().await;
-            keys = self.keys_for(&header);
-        }
-        if self.keys.read().is_empty() {
-            return Err(Error::unavailable(
-                "the server cannot read the keys of the token's issuer",
-            )
-            .with_retry_after_ms(RETRY_MS));
-        }
-        // `ClaimRules` checks the claims, by the engine's clock.
-        let mut only_signature = Validation::new(header.alg);
-        (only_signature.validate_exp, only_signature.validate_aud) = (false, false);
-        only_signature.required_spec_claims.clear();
-        let verified = keys
-            .iter()
-            .find_map(|key| jsonwebtoken::decode(token, key, &only_signature).ok());
-        verified
-            .map(|token| token.claims)
-            .ok_or_else(|| unauthenticated("the token's signature matches no key of the issuer"))
+        decode_object(token.claims)
     }
 
-    fn keys_for(&self, header: &Header) -> Vec<DecodingKey> {
-        let algorithm = format!("{:?}", header.alg);
+    fn keys_for(&self, token: &Token<'_>) -> Option<Vec<DecodingKey>> {
         let fits = |key: &&SigningKey| {
-            (header.kid.is_none() || key.id.is_none() || header.kid == key.id)
-                && key.algorithm.as_ref().is_none_or(|own| *own == algorithm)
+            (token.key_id.is_none() || key.id.is_none() || token.key_id == key.id)
+                && key
+                    .algorithm
+                    .as_deref()
+                    .is_none_or(|own| parse_algorithm(own) == Some(token.algorithm))
         };
-        self.keys
-            .read()
-            .iter()
-            .filter(fits)
-            .map(|key| key.key.clone())
-            .collect()
+        let keys = self.keys.read();
+        Some(
+            keys.as_ref()?
+                .iter()
+                .filter(fits)
+                .map(|key| key.key.clone())
+                .collect(),
+        )
     }
 
     /// Rereads the keys, which the issuer may have rotated, unless a token has just caused a read.
@@ -172,7 +224,14 @@ impl KeySet {
                 .map_err(|error| invalid(&format!("cannot read `{path}`")).with_source(error))?,
             Source::Url(client, url) => fetch(client, url).await?,
         };
-        *self.keys.write() = parse(&bytes)?;
+        let keys = parse(&bytes)?;
+        let is_empty = keys.is_empty();
+        let earlier = self.keys.write().replace(keys);
+        if is_empty && earlier.is_none_or(|keys| !keys.is_empty()) {
+            tracing::warn!(
+                "the JSON Web Key Set has no RSA, EC or Ed25519 signing key: every token is refused"
+            );
+        }
         Ok(())
     }
 }
@@ -214,18 +273,12 @@ fn parse(bytes: &[u8]) -> Result<Vec<SigningKey>> {
             key,
         })
     };
-    let keys: Vec<_> = set["keys"]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .filter_map(signing_key)
-        .collect();
-    match keys.is_empty() {
-        true => Err(invalid(
-            "expected JSON with RSA, EC or Ed25519 signing keys in `keys`, found none",
-        )),
-        false => Ok(keys),
-    }
+    let keys = set["keys"].as_array().ok_or_else(|| {
+        invalid(
+            "expected JSON with a list of RSA, EC or Ed25519 signing keys in `keys`, found none",
+        )
+    })?;
+    Ok(keys.iter().filter_map(signing_key).collect())
 }
 
 fn is_trusted(url: &Url) -> bool {

@@ -117,7 +117,8 @@ impl Authenticator {
             .read(|directory| self.stored(directory, name).cloned())
     }
 
-    fn stored<'a>(&self, directory: &'a Directory, name: &str) -> Result<&'a ApiKey> {
+    /// Finds a stored key in a directory. Errors: `NotFound`.
+    pub(crate) fn stored<'a>(&self, directory: &'a Directory, name: &str) -> Result<&'a ApiKey> {
         directory.key(name).ok_or_else(|| {
             // A secret in place of the name must not be echoed.
             let message = match name {

@@ -10,8 +10,10 @@ mod jwks;
 mod keyring;
 mod keys;
 mod log;
+mod pacer;
 mod principal;
 mod signatures;
+mod token_policy;
 
 pub use authenticator::Authenticator;
 pub use directory::Directory;

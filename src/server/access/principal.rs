@@ -7,9 +7,13 @@ use serde_json::Value;
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::filter;
 use crate::format::access::Role;
+use crate::types::filter::Filter;
 use crate::types::policy::RowPolicy;
 use crate::types::schema::validate_attribute_name;
 use crate::types::{NamespaceName, limits};
+
+/// The start of a token's name, before its subject.
+pub(super) const TOKEN_PREFIX: &str = "jwt:";
 
 /// A namespace name, or a prefix of names.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -84,17 +88,23 @@ pub fn parse_role(text: &str) -> Result<Role> {
     })
 }
 
-/// Builds a row security policy; `None` if it would hide nothing. Errors: `Malformed` or `InvalidRequest`.
+/// Parses a row security policy. Errors: `Malformed`; as `build_policy`.
 pub(super) fn parse_policy(
     filter: Option<&Value>,
+    hidden: &[String],
+) -> Result<Option<Arc<RowPolicy>>> {
+    let filter = filter.map(|filter| filter::parse_at("filter", filter));
+    build_policy(filter.transpose()?, hidden)
+}
+
+/// Builds a row security policy; `None` if it would hide nothing. Errors: `InvalidRequest`.
+pub(super) fn build_policy(
+    filter: Option<Filter>,
     hidden: &[String],
 ) -> Result<Option<Arc<RowPolicy>>> {
     for name in hidden {
         validate_attribute_name(name).map_err(|error| error.within("`hidden_attributes`"))?;
     }
-    let filter = filter
-        .map(|filter| filter::parse_at("filter", filter))
-        .transpose()?;
     let hides = filter.is_some() || !hidden.is_empty();
     Ok(hides.then(|| {
         Arc::new(RowPolicy {
@@ -112,6 +122,10 @@ pub struct Principal {
     pub(super) grants: Vec<Grant>,
     /// The row security policy. A principal that has one can only read.
     pub policy: Option<Arc<RowPolicy>>,
+    /// The limit on new namespaces that a token states.
+    pub max_namespaces: Option<u64>,
+    /// The reason why a rule for tokens granted nothing, for error messages.
+    pub withheld: Option<String>,
 }
 
 impl Principal {
@@ -128,7 +142,14 @@ impl Principal {
                 pattern,
             }],
             policy: None,
+            max_namespaces: None,
+            withheld: None,
         }
+    }
+
+    /// Whether it stands for a token. The name of a key has no colon.
+    pub fn is_token(&self) -> bool {
+        self.label().starts_with(TOKEN_PREFIX)
     }
 
     /// The name, or `anonymous`.
@@ -195,7 +216,7 @@ mod tests {
             names in prop::collection::btree_set("[ab]{1,4}", 1..20),
         ) {
             let grants = scopes.iter().map(|scope| Grant::parse(scope).expect("a scope")).collect();
-            let principal = Principal { name: None, grants, policy: None };
+            let principal = Principal { grants, ..Principal::operator(None) };
             let patterns = principal.readable(&prefix);
             let listed = patterns.iter().flat_map(|pattern| names.iter().filter(|name| pattern.matches(name)));
             let is_readable = |name: &&String| principal.has(Role::Read, &NamespaceName::parse(name).expect("a name"));

@@ -63,6 +63,20 @@ enum KeyCommand {
         /// Lifetime of the key [default: no expiry]
         #[arg(long, value_name = "SECONDS")]
         ttl_seconds: Option<u64>,
+        /// Namespaces that the key may create [default: as in quota.default_tier]
+        #[arg(long, value_name = "COUNT")]
+        max_namespaces: Option<u64>,
+    },
+    /// Print or change the limit on the namespaces that a key creates
+    Quotas {
+        #[command(flatten)]
+        key: Subject,
+        /// free, pro or enterprise: sets the limit of that tier
+        #[arg(long)]
+        tier: Option<String>,
+        /// max_namespaces=COUNT, or max_namespaces=null for no limit
+        #[arg(value_name = "QUOTA=VALUE")]
+        quotas: Vec<String>,
     },
     /// List the stored keys
     List(TargetArgs),
@@ -203,6 +217,7 @@ fn keys(command: &KeyCommand) -> Result<()> {
             filter,
             hide,
             ttl_seconds,
+            max_namespaces,
         } => {
             let filter = filter.as_ref().map(|text| {
                 serde_json::from_str(text)
@@ -212,11 +227,24 @@ fn keys(command: &KeyCommand) -> Result<()> {
             });
             let trimmed =
                 |names: &[String]| -> Value { names.iter().map(|name| name.trim()).collect() };
-            let body = json!({
+            let mut body = json!({
                 "name": key.name, "role": role, "namespaces": trimmed(namespaces),
                 "filter": filter, "hidden_attributes": trimmed(hide), "ttl_seconds": ttl_seconds,
             });
+            // Older servers refuse the field, even if it is null.
+            if let Some(max) = max_namespaces {
+                body["quotas"] = json!({"max_namespaces": max});
+            }
             issue(&key.target, KEYS, &body)
+        }
+        KeyCommand::Quotas { key, tier, quotas } => {
+            let body = QuotaArgs {
+                tier: tier.clone(),
+                quotas: quotas.clone(),
+            }
+            .body()?;
+            let method = if body.is_some() { "PUT" } else { "GET" };
+            key.call(method, KEYS, "/quotas", body.as_ref())
         }
         KeyCommand::List(target) => list(target, KEYS, "keys"),
         KeyCommand::Rotate { key, grace_seconds } => issue(

@@ -13,6 +13,7 @@ pub(super) fn doctor(settings: &Settings) -> Result<()> {
     wire::runtime()?.block_on(async {
         Tls::load(&settings.tls).await?;
         println!("settings: sound");
+        println!("{}", describe_access(settings));
         let parts = Parts::open_unchecked(settings).await?;
         println!("distance kernels: {}", kernel::selected());
         println!("store: {}", parts.location);
@@ -30,4 +31,27 @@ pub(super) fn doctor(settings: &Settings) -> Result<()> {
         }
         Ok(())
     })
+}
+
+/// The hosts and origins that the server accepts, with the settings that add more.
+fn describe_access(settings: &Settings) -> String {
+    let list = |always: &str, allowed: &[String]| {
+        let names: Vec<_> = [always]
+            .into_iter()
+            .chain(allowed.iter().map(String::as_str))
+            .collect();
+        names.join(", ")
+    };
+    let (keys, hosts) = if settings.is_open() {
+        (
+            "not required",
+            list("localhost, IP addresses", &settings.server.allowed_hosts),
+        )
+    } else {
+        ("required", "any, since keys are required".to_owned())
+    };
+    let origins = list("the server's own", &settings.server.allowed_origins);
+    format!(
+        "API keys: {keys}\nhosts (`server.allowed_hosts`): {hosts}\norigins of web pages (`server.allowed_origins`): {origins}"
+    )
 }

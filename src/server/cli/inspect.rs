@@ -6,7 +6,7 @@ use super::wire;
 use crate::config::Settings;
 use crate::db::Parts;
 use crate::error::{Code, Error, ErrorKind, Result};
-use crate::format::access::{self, AccessCheckpoint, AccessEntry};
+use crate::format::access::{self, AccessCheckpoint, AccessEntry, CreatorRecord};
 use crate::format::backup::{BACKUPS, Backup, BackupManifest};
 use crate::format::record::{self, Genesis, Hint, Marker, NameRecord, StoreRecord};
 use crate::format::segment::Footer;
@@ -118,6 +118,9 @@ fn describe(key: &str, bytes: &bytes::Bytes) -> Result<Json> {
     }
     if key.starts_with(access::CHECKPOINTS) {
         return to_json(&record::decode::<AccessCheckpoint>(key, bytes)?);
+    }
+    if key.starts_with(access::CREATORS) {
+        return to_json(&record::decode::<CreatorRecord>(key, bytes)?);
     }
     if key.starts_with(usage::DELTAS) || key.starts_with(usage::TOTALS) {
         return to_json(&record::decode::<UsageRecord>(key, bytes)?);

@@ -8,12 +8,13 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use futures::StreamExt;
 
-use super::AppState;
 use super::caller::Caller;
 use super::error::Problem;
 use super::extract::CallerName;
 use super::permission::{Action, Permission, check_operator};
 use super::routes::routes_of;
+use super::{AppState, browser};
+use crate::engine::with_creation_guard;
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::runtime::CpuShare;
 use crate::runtime::clock::within_ms;
@@ -53,6 +54,13 @@ pub(super) async fn authorize(
         return Problem::new(StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, error).into_response();
     }
     let permission = permission_of(&request);
+    if let Err(error) = browser::check(&state, &request, permission) {
+        let (parts, body) = request.into_parts();
+        return refuse(error, &parts.headers, body, ANONYMOUS_BYTES_MAX).await;
+    }
+    if browser::is_preflight(&request) {
+        return browser::preflight(request.headers());
+    }
     if permission == Permission::Public {
         return next.run(request).await;
     }
@@ -66,7 +74,10 @@ pub(super) async fn authorize(
     }
     parts.extensions.insert(caller.clone());
     let mut response = match check(&caller, permission, &mut parts).await {
-        Ok(share) => CpuShare::scope(share, next.run(Request::from_parts(parts, body))).await,
+        Ok(share) => {
+            let handler = CpuShare::scope(share, next.run(Request::from_parts(parts, body)));
+            with_creation_guard(Some(caller.creation_guard()), handler).await
+        }
         Err(error) => refuse(error, &parts.headers, body, state.settings.max_body_bytes).await,
     };
     if let Some(rate) = caller.rate() {
@@ -153,10 +164,12 @@ fn check_headers(headers: &HeaderMap) -> Result<()> {
     )
 }
 
-/// The token of `Authorization: Bearer <token>`.
+/// The token of `Authorization: Bearer <token>`, or else of a WebSocket's subprotocol.
 pub(super) fn bearer(headers: &HeaderMap) -> Option<&str> {
-    let value = headers.get(header::AUTHORIZATION)?.to_str().ok()?;
-    let (scheme, token) = value.trim().split_once(' ')?;
+    let Some(value) = headers.get(header::AUTHORIZATION) else {
+        return browser::subprotocol_bearer(headers);
+    };
+    let (scheme, token) = value.to_str().ok()?.trim().split_once(' ')?;
     scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
 }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 
 use super::AppState;
@@ -11,6 +12,7 @@ use super::error::Problem;
 use super::permission::{Action, Permission};
 use super::tenant::Tenant;
 use crate::access::Principal;
+use crate::engine::{Creation, CreationGuard};
 use crate::error::{Error, Result};
 use crate::tenancy::{RateStatus, check_status};
 use crate::types::NamespaceName;
@@ -28,6 +30,12 @@ struct CallerState {
     permission: Permission,
     /// The rate limit at the last admission, for the response's headers.
     rate: Mutex<Option<RateStatus>>,
+}
+
+impl CreationGuard for CallerState {
+    fn admit<'a>(&'a self, creation: Creation<'a>) -> BoxFuture<'a, Result<()>> {
+        Box::pin(self.state.tenancy.admit_creation(&self.principal, creation))
+    }
 }
 
 impl FromRequestParts<AppState> for Caller {
@@ -66,6 +74,11 @@ impl Caller {
 
     pub(super) fn principal(&self) -> &Principal {
         &self.0.principal
+    }
+
+    /// The guard on the namespaces that its request creates, by whatever route.
+    pub(super) fn creation_guard(&self) -> Arc<dyn CreationGuard> {
+        Arc::clone(&self.0) as _
     }
 
     pub(super) fn rate(&self) -> Option<RateStatus> {

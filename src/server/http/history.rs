@@ -25,7 +25,7 @@ use super::tenant::Tenant;
 use crate::engine::{BackupReport, Merge, Operation, Report, Undo};
 use crate::error::{Error, Result};
 use crate::query::request::Point;
-use crate::tenancy::check_status;
+use crate::tenancy::{check_result_count, check_status};
 use crate::types::document::RawValue;
 use crate::types::{NamespaceName, WalSeq};
 
@@ -309,10 +309,12 @@ pub(super) async fn undo(
 /// `GET /v1/namespaces/{ns}/documents/{id}/history`.
 pub(super) async fn versions(
     State(state): State<AppState>,
+    tenant: Tenant,
     NamedPath(name, id): NamedPath,
     parameters: Parameters,
 ) -> Answer {
-    let (mut since, mut limit) = (None, VERSIONS);
+    let max = tenant.quotas().max_results_per_query.unwrap_or(u64::MAX);
+    let (mut since, mut limit) = (None, max.clamp(1, VERSIONS as u64) as usize);
     for (parameter, value) in known_only(parameters, &["limit", "since_seq"])? {
         let wrong = |expected: &str| {
             Error::invalid(format!(
@@ -334,6 +336,7 @@ pub(super) async fn versions(
             }
         }
     }
+    check_result_count(max, limit)?;
     let versions = state
         .engine
         .versions(&name, &RawValue::id_of_text(&id), since.as_ref(), limit)

@@ -7,7 +7,7 @@ use super::AppState;
 use super::admin::{Answer, page_of};
 use super::body::Payload;
 use super::caller::Caller;
-use super::dto::keys::{KeyView, Keys, parse_key, parse_rotation};
+use super::dto::keys::{KeyQuotasView, KeyView, Keys, parse_key, parse_key_quotas, parse_rotation};
 use super::dto::status::Status;
 use super::extension::Parameters;
 use super::extract::PathName;
@@ -18,12 +18,11 @@ pub(super) async fn create(
     caller: Caller,
     sent: Payload,
 ) -> Answer<KeyView> {
-    let (spec, _reservation) = sent.parse(&state, parse_key).await?;
+    let ((spec, limit), _reservation) = sent.parse(&state, parse_key).await?;
     Ok(Json(
         state
             .tenancy
-            .auth
-            .create_key(caller.principal().label(), spec)
+            .create_key(caller.principal().label(), spec, limit)
             .await?
             .into(),
     ))
@@ -54,6 +53,29 @@ pub(super) async fn get(
     PathName(name): PathName,
 ) -> Answer<KeyView> {
     Ok(Json(state.tenancy.auth.key(&name).await?.into()))
+}
+
+/// `GET /v1/admin/keys/{name}/quotas`.
+pub(super) async fn quotas(
+    State(state): State<AppState>,
+    PathName(name): PathName,
+) -> Answer<KeyQuotasView> {
+    Ok(Json(state.tenancy.key_quotas(&name).await?.into()))
+}
+
+/// `PUT /v1/admin/keys/{name}/quotas`.
+pub(super) async fn set_quotas(
+    State(state): State<AppState>,
+    caller: Caller,
+    PathName(name): PathName,
+    sent: Payload,
+) -> Answer<KeyQuotasView> {
+    let (limit, _reservation) = sent.parse(&state, parse_key_quotas).await?;
+    state
+        .tenancy
+        .set_key_limit(caller.principal().label(), &name, limit)
+        .await?;
+    quotas(State(state), PathName(name)).await
 }
 
 /// `POST /v1/admin/keys/{name}/rotate`.

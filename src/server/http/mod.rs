@@ -7,6 +7,7 @@
 mod admin;
 mod authorize;
 mod body;
+mod browser;
 mod bulk;
 mod caller;
 mod connection;
@@ -86,7 +87,7 @@ type AppState = Arc<App>;
 const COMPRESSED_BYTES_MIN: u64 = 1_024;
 
 /// Builds the router. Layers, from the inside out: authorization, observation (request id, timeout, panics, errors, logs,
-/// metrics) and response compression.
+/// metrics), response compression, and CORS if an origin is allowed.
 pub fn router(app: App) -> Router {
     let state = Arc::new(app);
     // Combine the layers: each router layer adds a box that every request clones.
@@ -98,5 +99,12 @@ pub fn router(app: App) -> Router {
         )
         .layer(from_fn_with_state(Arc::clone(&state), observe::observe))
         .layer(from_fn_with_state(Arc::clone(&state), authorize::authorize));
-    routes::router().layer(around).with_state(state)
+    let mut router = routes::router().layer(around);
+    if !state.settings.allowed_origins.is_empty() {
+        router = router.layer(from_fn_with_state(
+            Arc::clone(&state),
+            browser::share_response,
+        ));
+    }
+    router.with_state(state)
 }

@@ -55,6 +55,7 @@ pub(super) const TOTALS: &str = "/v1/admin/stats";
 pub(super) const TIERS: &str = "/v1/admin/tiers";
 pub(super) const KEYS: &str = "/v1/admin/keys";
 pub(super) const KEY: &str = "/v1/admin/keys/{name}";
+pub(super) const KEY_QUOTAS: &str = "/v1/admin/keys/{name}/quotas";
 pub(super) const KEY_ROTATE: &str = "/v1/admin/keys/{name}/rotate";
 pub(super) const AUDIT: &str = "/v1/admin/audit";
 // VecStore's addresses.

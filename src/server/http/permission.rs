@@ -71,8 +71,12 @@ impl Action {
             let place = name.map_or("any namespace".to_owned(), |name| {
                 format!("namespace `{name}`")
             });
+            let advice = principal
+                .withheld
+                .as_deref()
+                .unwrap_or("use a key with that scope");
             return Err(forbidden(format!(
-                "key `{key}` does not have the role `{}` in {place}: use a key with that scope",
+                "key `{key}` does not have the role `{}` in {place}: {advice}",
                 role.name()
             )));
         }

@@ -172,6 +172,8 @@ fn table() -> Table {
     table.add(GET, KEY, Operator, keys::get);
     table.add(DELETE, KEY, Operator, keys::revoke);
     table.add(POST, KEY_ROTATE, Operator, keys::rotate);
+    table.add(GET, KEY_QUOTAS, Operator, keys::quotas);
+    table.add(PUT, KEY_QUOTAS, Operator, keys::set_quotas);
     for [tenants, tenant, quotas, status, stats, totals] in [
         [TENANTS, TENANT, TENANT_QUOTAS, TENANT_STATUS, TENANT_STATS, TOTALS],
         [VS_TENANTS, VS_TENANT, VS_TENANT_QUOTAS, VS_TENANT_STATUS, VS_TENANT_STATS, VS_TOTALS],

@@ -10,6 +10,7 @@ use futures::SinkExt;
 
 use super::AppState;
 use super::body::{IDLE_MS, Payload, charge_response};
+use super::browser::SUBPROTOCOL;
 use super::caller::Caller;
 use super::dto::query::{QueryBody, parse_query};
 use super::dto::status::ErrorReply;
@@ -18,7 +19,7 @@ use super::error::Problem;
 use super::extract::{Namespace, StartTime};
 use super::permission::Action;
 use super::tenant::Tenant;
-use crate::error::{Code, Error, ErrorKind, Result};
+use crate::error::{Error, ErrorKind, Result};
 use crate::query::reply::QueryResponse;
 use crate::runtime::clock::within_ms;
 
@@ -109,11 +110,6 @@ impl FromRequestParts<AppState> for Upgrade {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, state: &AppState) -> Result<Self, Problem> {
-        // Browsers let any page read from a WebSocket, unlike from other responses. A key is proof enough, as none adds one.
-        if state.tenancy.auth.is_open() && is_cross_origin(&parts.headers) {
-            let message = "a server without API keys accepts WebSockets only from its own pages: `Origin` differs from `Host`";
-            return Err(Error::new(ErrorKind::PermissionDenied, Code::CrossOrigin, message).into());
-        }
         let not_a_socket = |rejection: WebSocketUpgradeRejection| {
             let message = format!(
                 "expected a WebSocket handshake ({rejection}); over plain HTTP, query with `Accept: {EVENT_STREAM}`"
@@ -125,27 +121,13 @@ impl FromRequestParts<AppState> for Upgrade {
             .map_err(not_a_socket)?;
         Ok(Self(
             upgrade
+                .protocols([SUBPROTOCOL])
                 .max_message_size(MESSAGE_BYTES_MAX)
                 .max_frame_size(MESSAGE_BYTES_MAX)
                 .read_buffer_size(8 << 10),
             Caller::from_request_parts(parts, state).await?,
         ))
     }
-}
-
-fn is_cross_origin(headers: &HeaderMap) -> bool {
-    let text = |name| {
-        headers
-            .get(name)
-            .map(|value| value.to_str().unwrap_or_default())
-    };
-    let is_host = |origin: &str| {
-        origin
-            .split_once("://")
-            .zip(text(header::HOST))
-            .is_some_and(|((_, own), host)| own.eq_ignore_ascii_case(host))
-    };
-    text(header::ORIGIN).is_some_and(|origin| !is_host(origin))
 }
 
 impl Upgrade {

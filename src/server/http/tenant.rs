@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
+use parking_lot::Mutex;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::AppState;
@@ -20,6 +21,7 @@ use crate::runtime::CpuShare;
 use crate::tenancy::{QueryPermit, check_batch, check_cost, check_results};
 use crate::types::NamespaceName;
 use crate::types::document::{WriteBatch, WriteOutcome};
+use crate::types::policy::RowPolicy;
 use crate::types::quota::Quotas;
 
 /// A request that was admitted to a namespace.
@@ -29,8 +31,20 @@ pub(super) struct Tenant(Arc<Admission>);
 struct Admission {
     caller: Caller,
     name: NamespaceName,
-    quotas: Quotas,
+    terms: Mutex<Terms>,
     share: CpuShare,
+}
+
+/// The terms of a request, which `Tenant::confirm` renews.
+struct Terms {
+    policy: Option<Arc<RowPolicy>>,
+    quotas: Quotas,
+    /// Whether the quotas have changed since the query was checked.
+    is_unchecked: bool,
+    /// Whether the query counts as running.
+    is_counted: bool,
+    /// The permit of a query that began before there was a quota of concurrency.
+    _late_permit: Option<QueryPermit>,
 }
 
 impl Drop for Admission {
@@ -61,10 +75,17 @@ impl Tenant {
             .tenancy
             .fairness
             .share(key, state.clock.monotonic_ms());
+        let terms = Mutex::new(Terms {
+            policy: caller.principal().policy.clone(),
+            quotas,
+            is_unchecked: false,
+            is_counted: false,
+            _late_permit: None,
+        });
         Self(Arc::new(Admission {
             caller,
             name,
-            quotas,
+            terms,
             share,
         }))
     }
@@ -81,8 +102,13 @@ impl Tenant {
         &self.0.name
     }
 
-    pub(super) fn quotas(&self) -> &Quotas {
-        &self.0.quotas
+    /// The quotas, as of the last `confirm`.
+    pub(super) fn quotas(&self) -> Quotas {
+        self.0.terms.lock().quotas
+    }
+
+    fn policy(&self) -> Option<Arc<RowPolicy>> {
+        self.0.terms.lock().policy.clone()
     }
 
     pub(super) fn cpu_share(&self) -> CpuShare {
@@ -94,13 +120,17 @@ impl Tenant {
         self.caller().principal().name.clone()
     }
 
-    /// Checks that the key and the status still allow a long request. Errors: `Unauthenticated`, `PermissionDenied`.
+    /// Checks that the key and the status still allow a long request, which continues under the current policy and quotas.
+    ///
+    /// Errors: `Unauthenticated`, `PermissionDenied`.
     pub(super) async fn confirm(&self) -> Result<()> {
-        self.caller()
-            .renew()
-            .await?
-            .allow_route(self.name())
-            .map(drop)
+        let renewed = self.caller().renew().await?;
+        let quotas = renewed.allow_route(self.name())?;
+        let mut terms = self.0.terms.lock();
+        terms.policy.clone_from(&renewed.principal().policy);
+        terms.is_unchecked |= terms.quotas != quotas;
+        terms.quotas = quotas;
+        Ok(())
     }
 
     /// Runs a request under the caller's policy and the namespace's quotas. Errors: those of the checks; as `Engine::query`.
@@ -114,15 +144,30 @@ impl Tenant {
         &self,
         request: &mut QueryRequest,
     ) -> Result<Option<QueryPermit>> {
-        let (state, principal) = (self.state(), self.caller().principal());
+        self.check_query(request).await?;
+        self.count_query()
+    }
+
+    /// Counts the query as running, if a quota asks for that.
+    fn count_query(&self) -> Result<Option<QueryPermit>> {
+        let permit = self
+            .state()
+            .tenancy
+            .begin_query(self.name(), &self.quotas())?;
+        self.0.terms.lock().is_counted = permit.is_some();
+        Ok(permit)
+    }
+
+    async fn check_query(&self, request: &mut QueryRequest) -> Result<()> {
+        let (state, principal, quotas) = (self.state(), self.caller().principal(), self.quotas());
         if request.allow_degraded {
             Action::Inspect
                 .check(principal, Some(self.name()))
                 .map_err(|error| error.within("`allow_degraded`"))?;
         }
-        check_results(self.quotas(), request)?;
-        if let Some(most) = self.quotas().max_query_cost {
-            request.policy.clone_from(&principal.policy);
+        check_results(&quotas, request)?;
+        if let Some(most) = quotas.max_query_cost {
+            request.policy = self.policy();
             let estimate = Box::pin(state.engine.estimate(self.name(), request)).await;
             // The estimate reads the view as it is cached, which may lack the newest attributes.
             let estimate = match estimate {
@@ -132,14 +177,28 @@ impl Tenant {
                     Box::pin(state.engine.estimate(self.name(), request)).await?
                 }
             };
-            check_cost(most, cost_of(&estimate), principal.policy.is_none())?;
+            check_cost(most, cost_of(&estimate), request.policy.is_none())?;
         }
-        state.tenancy.begin_query(self.name(), self.quotas())
+        Ok(())
+    }
+
+    /// Subjects a query that is still open to quotas that have changed.
+    async fn recheck_query(&self, request: &mut QueryRequest) -> Result<()> {
+        self.check_query(request).await?;
+        if !self.0.terms.lock().is_counted {
+            let permit = self.count_query()?;
+            self.0.terms.lock()._late_permit = permit;
+        }
+        self.0.terms.lock().is_unchecked = false;
+        Ok(())
     }
 
     /// Runs a request under the caller's policy, after `begin_query`.
     pub(super) async fn run(&self, request: &mut QueryRequest) -> Result<QueryResponse> {
-        request.policy.clone_from(&self.caller().principal().policy);
+        if self.0.terms.lock().is_unchecked {
+            Box::pin(self.recheck_query(request)).await?;
+        }
+        request.policy = self.policy();
         let running = self.state().engine.query(self.name(), request);
         let response = CpuShare::scope(Some(self.cpu_share()), running).await;
         match request.policy {
@@ -151,7 +210,7 @@ impl Tenant {
     /// Describes the namespace as the caller sees it. Errors: as `Engine::describe`.
     pub(super) async fn describe(&self) -> Result<Description> {
         let whole = self.state().engine.describe(self.name()).await?;
-        let Some(policy) = &self.caller().principal().policy else {
+        let Some(policy) = self.policy() else {
             return Ok(whole);
         };
         let mut count = QueryRequest::new(vec![Subquery::Totals(Aggregate::count(None))]);

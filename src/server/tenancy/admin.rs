@@ -7,6 +7,7 @@ use futures::stream::{self, StreamExt, TryStreamExt};
 use super::Tenancy;
 use crate::access::Directory;
 use crate::engine::describe::{NamespacePage, Stats};
+use crate::engine::with_creation_guard;
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::format::access::{AccessChange, TenantRecord, TenantStatus};
 use crate::format::usage::Usage;
@@ -77,6 +78,7 @@ impl Tenancy {
             Ok((AccessChange::PutTenant(tenant.clone()), tenant))
         };
         let tenant = self.log.commit((actor, "create_namespace"), create).await?;
+        self.reopen(id).await?;
         self.engine.create(id).await?;
         Ok(tenant)
     }
@@ -134,14 +136,27 @@ impl Tenancy {
         self.update((actor, "set_status"), id, set).await
     }
 
-    /// Deletes a namespace permanently, with its record and its usage. Errors: `NotFound`; as `create`.
+    /// Deletes a namespace permanently, with its record and its usage. Only an operator can create it again.
+    ///
+    /// Errors: `NotFound`; as `create`.
     pub async fn delete(&self, actor: &str, id: &NamespaceName) -> Result<()> {
         self.log.refresh().await?;
         let has_record = self
             .log
             .read(|directory| directory.tenant(id.as_str()).is_some());
-        match self.engine.retire(id).await {
-            Err(error) if has_record && error.code() == Code::NamespaceNotFound => {}
+        let was_closed = self.is_closed(id).await?;
+        // First, or a key that is still writing would bring the namespace back, without its status and quotas.
+        self.close(id).await?;
+        // Retiring may undelete on the way, and the operator's guard would then reopen the name.
+        match with_creation_guard(None, self.engine.retire(id)).await {
+            Err(error) if error.code() == Code::NamespaceNotFound => {
+                if !has_record {
+                    if !was_closed {
+                        self.reopen(id).await?;
+                    }
+                    return Err(error);
+                }
+            }
             retired => retired?,
         }
         self.log

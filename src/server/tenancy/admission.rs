@@ -1,5 +1,6 @@
 //! Admission of requests: the status, and the quotas that do not depend on stored documents.
 
+use std::borrow::Borrow;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -90,33 +91,52 @@ pub fn check_status(name: &NamespaceName, status: TenantStatus, is_change: bool)
         .with_fact(Fact::Namespace(name.to_string())))
 }
 
-/// Checks the rows or groups that each result of a request may have. Errors: `QuotaExceeded`.
+/// Checks the rows, groups or facet values that each result of a request may have. Errors: `QuotaExceeded`.
 pub fn check_results(quotas: &Quotas, request: &QueryRequest) -> Result<()> {
     let Some(most) = quotas.max_results_per_query else {
         return Ok(());
     };
-    let limits = request.asks.iter().map(|ask| match ask.base() {
-        Subquery::Rows(query) => query.limit,
-        Subquery::Totals(totals) if !totals.groups.is_empty() => totals.limit,
-        Subquery::Recall(recall) => recall.top_k,
-        Subquery::Totals(_) | Subquery::Search(_) => 0,
-    });
+    let limits = request
+        .asks
+        .iter()
+        .map(|subquery| max_results(subquery.base()));
     let fused = request.fuse.as_ref().map(|fuse| {
         fuse.limit
             .min(limits.clone().fold(0, usize::saturating_add))
     });
-    match limits.chain(fused).max().unwrap_or(0) as u64 {
-        asked if asked > most => {
-            let message = format!("Result limit exceeded: {asked} / {most} results per query");
-            Err(exceeded("max_results_per_query", message).with_fact(Fact::Limit(most)))
+    let each = request.asks.iter().map(max_results);
+    check_result_count(most, each.chain(fused).max().unwrap_or(0))
+}
+
+/// Checks the length of a list that a request asks for against `max_results_per_query`. Errors: `QuotaExceeded`.
+pub fn check_result_count(max: u64, asked: usize) -> Result<()> {
+    if asked as u64 <= max {
+        return Ok(());
+    }
+    let message = format!("Result limit exceeded: {asked} / {max} results per query");
+    Err(exceeded("max_results_per_query", message).with_fact(Fact::Limit(max)))
+}
+
+/// The length of the longest list in a subquery's result.
+fn max_results(subquery: &Subquery) -> usize {
+    match subquery {
+        Subquery::Rows(query) => query.limit,
+        Subquery::Totals(totals) if totals.groups.is_empty() => 0,
+        Subquery::Totals(totals) => totals.limit,
+        Subquery::Recall(recall) if recall.with_truth => {
+            recall.top_k.saturating_mul(recall.searches)
         }
-        _ => Ok(()),
+        Subquery::Recall(recall) => recall.top_k,
+        Subquery::Search(search) => {
+            let facets = search.facets.iter().flatten().map(|facet| facet.limit);
+            facets.fold(max_results(&search.base), usize::max)
+        }
     }
 }
 
 /// Checks the number of documents that a request names. Errors: `QuotaExceeded`.
-pub fn check_batch(quotas: &Quotas, documents: u64) -> Result<()> {
-    match quotas.max_batch_size {
+pub fn check_batch(quotas: impl Borrow<Quotas>, documents: u64) -> Result<()> {
+    match quotas.borrow().max_batch_size {
         Some(most) if documents > most => {
             let message =
                 format!("Batch size limit exceeded: {documents} / {most} documents per request");

@@ -1,18 +1,22 @@
 //! Tenants: the status, quotas and usage of namespaces, and the background work that keeps them in step over all servers.
 //!
-//! Owns: rate and concurrency limits, usage records, deferred deletion. The engine enforces the quotas of size. Must not know: HTTP
-//! routes, status codes. Read [`Tenancy`] first, then `admission.rs`.
+//! Owns: rate and concurrency limits, limits on new namespaces, usage records, deferred deletion. The engine enforces the quotas of
+//! size. Must not know: HTTP routes, status codes. Read [`Tenancy`] first, then `admission.rs`.
 
 mod admin;
 mod admission;
+mod creation;
+mod creators;
 mod limiter;
 mod servers;
 mod usage;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+use self::creators::Creators;
 use self::limiter::Limiter;
 use self::servers::Servers;
 use self::usage::UsageStore;
@@ -27,7 +31,10 @@ use crate::types::NamespaceName;
 use crate::types::quota::Quotas;
 
 pub use self::admin::{TenantStats, Totals, existing};
-pub use self::admission::{QueryPermit, check_batch, check_cost, check_results, check_status};
+pub use self::admission::{
+    QueryPermit, check_batch, check_cost, check_result_count, check_results, check_status,
+};
+pub use self::creation::KeyQuotas;
 pub use self::limiter::RateStatus;
 
 /// The tenants of a bucket, as one server sees them.
@@ -46,6 +53,10 @@ pub struct Tenancy {
     limiter: Arc<Mutex<Limiter>>,
     servers: Servers,
     usage: UsageStore,
+    creators: Creators,
+    default_max_namespaces: Option<u64>,
+    /// The monotonic time until which a creator's names are not looked up again.
+    lookup_pauses: Mutex<BTreeMap<String, u64>>,
     refresh_ms: u64,
     deletion_grace_ms: u64,
 }
@@ -100,6 +111,9 @@ impl Tenancy {
             limiter: Arc::default(),
             servers: Servers::new(engine, settings.quota.servers),
             usage: UsageStore::new(engine),
+            creators: Creators(Arc::clone(engine.bucket())),
+            default_max_namespaces: settings.quota.default_tier.max_namespaces(),
+            lookup_pauses: Mutex::default(),
             refresh_ms: settings.auth.refresh_ms,
             deletion_grace_ms: settings.gc.undelete_grace_ms,
         })

@@ -172,3 +172,26 @@ fn operator_sets_up_a_tenant_whose_secrets_and_documents_stay_out_of_the_log() {
             && audited(r#"status=200 namespace="acme" key="root""#)
     );
 }
+
+#[test]
+fn commands_set_the_limit_of_a_key_and_doctor_names_the_settings_for_browsers() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let run = |words: &str| run(dir.path(), &format!("{words} --storage-url store")).expect(words);
+    run("admin keys create k --role write --namespaces q* --max-namespaces 3");
+    for (change, expected) in [
+        ("", json!(3)),
+        ("--tier free", json!(10)),
+        ("max_namespaces=null", Value::Null),
+    ] {
+        let quotas: Value =
+            serde_json::from_str(&run(&format!("admin keys quotas k {change}"))).expect("JSON");
+        assert_eq!(quotas["max_namespaces"], expected);
+    }
+    let report = run("doctor --set server.allowed_hosts=search.internal");
+    for line in [
+        "(`server.allowed_hosts`): localhost, IP addresses, search.internal",
+        "(`server.allowed_origins`): the server's own",
+    ] {
+        assert!(report.contains(line), "{report}");
+    }
+}

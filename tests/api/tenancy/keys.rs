@@ -2,6 +2,7 @@
 
 use elacsym::config::Settings;
 use elacsym::format::access::{CHECKPOINTS, ENTRIES, key};
+use elacsym::runtime::clock::within_ms;
 use elacsym::store::Bucket;
 use futures::StreamExt;
 use serde_json::{Value, json};
@@ -384,4 +385,40 @@ async fn health_names_an_unreadable_namespace_only_to_its_own_keys() {
             (Some("degraded"), Some(n_named))
         );
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn made_up_keys_cause_few_reads_and_a_new_key_still_works_at_once() {
+    let mut first = Server::new().await;
+    let second = first.another().await;
+    let guess = async |n: u32| {
+        let key = format!("esk_{n:064x}");
+        second
+            .call(&key, "GET", "/v1/limits", Value::Null)
+            .await
+            .refused(401, "not valid");
+    };
+    let reads_in_two_seconds = async |n_clients: u32| {
+        let before = first.rig.store.snapshot();
+        let flood = futures::future::join_all((0..n_clients).map(async |client| {
+            for n in 0..200 {
+                guess(1_000 * client + n).await;
+            }
+        }));
+        let _ = within_ms(2_000, flood).await;
+        (first.rig.store.snapshot() - before).requests()
+    };
+    for (n_clients, expected) in [(1, 17..=18), (50, 7..=8)] {
+        let n_reads = reads_in_two_seconds(n_clients).await;
+        assert!(
+            expected.contains(&n_reads),
+            "{n_clients} clients: {n_reads}"
+        );
+    }
+    let key = first.scoped("k", "read", &["t"]).await;
+    let (_, reply) = tokio::join!(
+        futures::future::join_all((0..50).map(guess)),
+        second.call(&key, "GET", "/v1/limits", Value::Null)
+    );
+    reply.ok();
 }

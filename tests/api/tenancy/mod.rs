@@ -1,8 +1,11 @@
 //! Keys, tokens, quotas, statuses, usage and connections, on servers that require a key and share a manual clock.
 
 mod admin;
+mod browsers;
+mod claims;
 mod commands;
 mod connections;
+mod creation;
 mod history;
 mod keys;
 mod matrix;
@@ -18,6 +21,7 @@ use axum::body::Body;
 use axum::http::{HeaderMap, Request, header};
 use elacsym::config::{KeyDigest, Settings};
 use elacsym::http::router;
+use elacsym::store::object::ObjectBucket;
 use elacsym::tenancy::Tenancy;
 use futures::StreamExt;
 use http_body_util::BodyExt;
@@ -25,6 +29,7 @@ use serde_json::{Value, json};
 use tower::ServiceExt;
 
 use super::rig::{QUERY, Rig, WRITE};
+use super::slow::SlowBucket;
 use super::{DIGEST, request, state_over};
 
 /// The key of the settings.
@@ -100,16 +105,33 @@ fn upsert(ids: impl IntoIterator<Item = u64>) -> Value {
     json!({"upsert_rows": ids.into_iter().map(|id| json!({"id": id, "n": id})).collect::<Value>()})
 }
 
+/// A rig whose store takes a millisecond for each request, so that concurrent ones interleave. Needs paused time.
+fn slow_rig() -> Rig {
+    let inner = Arc::new(ObjectBucket::memory());
+    Rig::on(
+        Arc::new(SlowBucket {
+            inner,
+            read_ms: 1,
+            write_ms: 1,
+        }),
+        |_| {},
+    )
+}
+
 impl Server {
     async fn new() -> Self {
         Self::with(|_| {}).await
     }
 
     async fn with(change: impl FnOnce(&mut Settings)) -> Self {
+        Self::with_rig(Rig::new(), change).await
+    }
+
+    async fn with_rig(rig: Rig, change: impl FnOnce(&mut Settings)) -> Self {
         let mut settings = Settings::default();
         settings.auth.key_digests = Vec::from_iter(KeyDigest::parse(&format!("root:{DIGEST}")));
         change(&mut settings);
-        Self::on(Rig::new(), settings).await
+        Self::on(rig, settings).await
     }
 
     async fn on(rig: Rig, settings: Settings) -> Self {
@@ -135,12 +157,11 @@ impl Server {
     }
 
     async fn call(&self, key: &str, method: &str, path: &str, body: Value) -> Reply {
-        let response = self
-            .app
-            .clone()
-            .oneshot(request_as(key, method, path, body))
-            .await
-            .expect("infallible");
+        self.send(request_as(key, method, path, body)).await
+    }
+
+    async fn send(&self, request: Request<Body>) -> Reply {
+        let response = self.app.clone().oneshot(request).await.expect("infallible");
         let (head, body) = response.into_parts();
         let text =
             String::from_utf8_lossy(&body.collect().await.expect("a body").to_bytes()).into_owned();

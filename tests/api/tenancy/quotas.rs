@@ -1,10 +1,11 @@
 //! Quotas, on every way in and under clients that race on two servers.
 
+use axum::body::Body;
 use futures::StreamExt;
 use futures::future::join_all;
 use serde_json::{Value, json};
 
-use super::{OPERATOR, Reply, Server, all_rows, upsert};
+use super::{OPERATOR, Reply, Server, all_rows, request_as, upsert};
 use crate::rig::WRITE;
 use crate::streams::{connect, converse, serving};
 
@@ -256,6 +257,8 @@ async fn queries_obey_the_quotas_of_results_and_cost_on_every_route() {
         json!({"queries": [rows(2), rows(2)], "rerank_by": ["RRF"], "limit": 3}),
         json!({"aggregate_by": {"all": ["Count"]}, "group_by": ["n"], "limit": 3}),
         json!({"since": {"seq": 1}, "limit": 3}),
+        json!({"limit": 1, "rank_by": ["id", "asc"], "facets": [{"attribute": "n", "limit": 3}]}),
+        json!({"queries": [rows(1), {"aggregate_by": {"all": ["Count"]}, "facets": [{"attribute": "n", "limit": 3}]}]}),
     ] {
         assert_exceeds(
             server.query(OPERATOR, body).await,
@@ -281,6 +284,26 @@ async fn queries_obey_the_quotas_of_results_and_cost_on_every_route() {
         )
         .await
         .refused(429, "3 / 2");
+    let recall = "/v1/namespaces/t/_debug/recall";
+    let searches = |with_truth| json!({"num": 3, "top_k": 1, "include_ground_truth": with_truth});
+    server
+        .call(OPERATOR, "POST", recall, searches(true))
+        .await
+        .refused(429, "3 / 2");
+    server.admin("POST", recall, searches(false)).await;
+    for n in 0..3 {
+        server
+            .write(json!({"patch_rows": [{"id": 100, "n": n}]}))
+            .await
+            .ok();
+    }
+    let history = "/v1/namespaces/t/documents/100/history";
+    server
+        .call(OPERATOR, "GET", &format!("{history}?limit=3"), Value::Null)
+        .await
+        .refused(429, "3 / 2");
+    let versions = server.admin("GET", history, Value::Null).await;
+    assert_eq!(versions["versions"].as_array().map(Vec::len), Some(2));
     assert_eq!(
         server.admin("GET", "/v1/namespaces/t", Value::Null).await["ids"],
         json!([100, 101])
@@ -453,4 +476,61 @@ async fn default_tier_limits_namespaces_without_quotas_of_their_own() {
         10_000
     );
     server.write(upsert(0..101)).await.ok();
+}
+
+#[tokio::test(start_paused = true)]
+async fn open_feed_obeys_quotas_that_are_set_later() {
+    for (quotas, cause) in [
+        (json!({"max_results_per_query": 2}), "Result limit exceeded"),
+        (json!({"max_query_cost": 0}), "Query cost limit exceeded"),
+        (
+            json!({"max_concurrent_queries": 1}),
+            "Concurrent query limit exceeded",
+        ),
+    ] {
+        let server = Server::new().await;
+        server.write(upsert([1])).await.ok();
+        let mut feed = server.follow(OPERATOR).await;
+        assert!(feed.next().await.expect("a page").contains("added"));
+        // A change that the feed stays within does not end it.
+        server.set_quotas("t", json!({"max_vectors": 9})).await;
+        server.write(upsert([2])).await.ok();
+        assert!(feed.next().await.expect("a page").contains("added"));
+        server.set_quotas("t", quotas).await;
+        let _running = if cause.starts_with("Concurrent") {
+            Some(server.follow(OPERATOR).await)
+        } else {
+            None
+        };
+        server.write(upsert([3])).await.ok();
+        let last = feed.next().await.expect("an error");
+        assert!(last.contains(cause), "{last}");
+        assert_eq!(feed.next().await, None);
+    }
+}
+
+#[tokio::test]
+async fn running_load_obeys_a_batch_size_that_is_set_later() {
+    let server = Server::new().await;
+    server.write(upsert([1])).await.ok();
+    let (started, has_started) = tokio::sync::oneshot::channel();
+    let (changed, has_changed) = tokio::sync::oneshot::channel();
+    let lines = futures::stream::once(async {
+        started.send(()).expect("a receiver");
+        has_changed.await.map(|()| "{\"id\": 2}\n{\"id\": 3}\n")
+    });
+    let mut request = request_as(
+        OPERATOR,
+        "POST",
+        "/v1/namespaces/t/bulk?format=ndjson",
+        Value::Null,
+    );
+    *request.body_mut() = Body::from_stream(lines);
+    let change = async {
+        has_started.await.expect("a reader");
+        server.set_quotas("t", json!({"max_batch_size": 1})).await;
+        changed.send(()).expect("a receiver");
+    };
+    let (reply, ()) = tokio::join!(server.send(request), change);
+    assert_exceeds(reply, "max_batch_size", "2 / 1");
 }

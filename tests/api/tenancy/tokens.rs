@@ -20,7 +20,7 @@ use crate::streams::serving;
 /// A signer of tokens, with its key set in a file.
 pub(super) struct Issuer {
     pair: Ed25519KeyPair,
-    file: NamedTempFile,
+    pub(super) file: NamedTempFile,
 }
 
 fn encoded(json: &Value) -> String {
@@ -51,7 +51,7 @@ impl Issuer {
         URL_SAFE_NO_PAD.encode(self.pair.public_key())
     }
 
-    fn key_set(&self) -> String {
+    pub(super) fn key_set(&self) -> String {
         let others = [
             json!({"kty": "oct", "k": "c2hhcmVk", "kid": "shared"}),
             json!({"kty": "future"}),
@@ -65,13 +65,17 @@ impl Issuer {
 
     /// Signs valid claims with some changes; null removes a claim.
     pub(super) fn sign(&self, changes: Value) -> String {
+        self.sign_as("EdDSA", changes)
+    }
+
+    pub(super) fn sign_as(&self, algorithm: &str, changes: Value) -> String {
         let mut claims = json!({"iss": "issuer", "aud": "search", "sub": "ada", "exp": START + 600, "scope": "read:t"});
         let fields = claims.as_object_mut().expect("an object");
         fields.extend(changes.as_object().cloned().expect("an object"));
         fields.retain(|_, value| !value.is_null());
         let message = format!(
             "{}.{}",
-            encoded(&json!({"alg": "EdDSA", "kid": self.id()})),
+            encoded(&json!({"alg": algorithm, "kid": self.id()})),
             encoded(&claims)
         );
         format!(

@@ -1,6 +1,7 @@
 //! The state that all namespaces of a node share: the store, caches, permits and health.
 
 mod admission;
+mod creation;
 mod ledger;
 mod memory_indexes;
 mod quarantine;
@@ -43,6 +44,8 @@ use crate::telemetry::metrics::Metrics;
 use crate::types::{Clock, Entropy, NamespaceId, ObjectRef, Timestamp};
 use crate::wal::Wal;
 
+pub use self::creation::{Creation, CreationGuard, with_creation_guard};
+pub(crate) use self::creation::{admit_creation, inherit_creation_guard};
 pub(crate) use self::ledger::Account;
 pub(crate) use self::quotas::HistoryRoom;
 pub use self::quotas::QuotaSource;
@@ -250,7 +253,7 @@ impl NodeState {
         work: impl Future<Output = Result<T>> + Send + 'static,
     ) -> Result<T> {
         let (sender, receiver) = tokio::sync::oneshot::channel();
-        let work = Span::current().scope(work);
+        let work = inherit_creation_guard(Span::current().scope(work));
         self.tasks.spawn(async move {
             // The caller may have been cancelled.
             let _ = sender.send(work.await);

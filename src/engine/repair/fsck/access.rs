@@ -1,8 +1,8 @@
-//! Checks the access log, its checkpoints and the usage counters.
+//! Checks the access log, its checkpoints, the creators' records and the usage counters.
 
 use super::Checker;
 use crate::error::Result;
-use crate::format::access::{self, AccessCheckpoint, AccessEntry};
+use crate::format::access::{self, AccessCheckpoint, AccessEntry, CreatorRecord};
 use crate::format::record;
 use crate::format::usage::{self, UsageRecord};
 
@@ -29,6 +29,14 @@ impl Checker<'_> {
                 record::decode::<AccessCheckpoint>(key, bytes).map(drop)
             })
             .await?;
+        }
+        for object in self.bucket.list(access::CREATORS, None, None).await? {
+            if let Some(Err(error)) = self
+                .decoded(&object.key, record::decode::<CreatorRecord>)
+                .await?
+            {
+                self.damaged(&object.key, &error);
+            }
         }
         for prefix in [usage::DELTAS, usage::TOTALS] {
             for object in self.bucket.list(prefix, None, None).await? {

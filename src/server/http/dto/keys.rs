@@ -4,13 +4,15 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::common::Ttl;
-use super::fields::{FromJson, Object, object, required};
-use super::json::{parse_object, wrong_type};
-use super::tenants::{TenantView, seconds};
+use super::fields::{Explicit, FromJson, Object, object, required};
+use super::json::{invalid, parse_object, wrong_type};
+use super::tenants::{TenantView, TierName, seconds};
 use crate::access::{KeySpec, NewKey, parse_role};
 use crate::error::Result;
-use crate::format::access::{AccessChange, AccessEntry, ApiKey};
+use crate::format::access::{AccessChange, AccessEntry, ApiKey, NamespaceLimit};
 use crate::runtime::Meter;
+use crate::tenancy::KeyQuotas;
+use crate::types::quota::NAMESPACE_LIMIT_MAX;
 
 object! {
     /// A new API key.
@@ -27,6 +29,35 @@ object! {
         hidden_attributes: Option<Names>,
         /// The lifetime. Defaults to no expiry.
         ttl_seconds: Option<Ttl>,
+        /// The quotas of the key. Defaults to those of `quota.default_tier`.
+        quotas: Option<KeyQuotasUpdate>,
+    }
+}
+
+object! {
+    /// The quotas of a key.
+    pub(in crate::http) struct KeyQuotasUpdate {
+        /// `free`, `pro` or `enterprise`: sets the limit of that tier.
+        tier: Option<TierName>,
+        /// Namespaces that the key has created and that still exist, at most 10,000; null is unlimited. Overrides `tier`.
+        max_namespaces: Explicit<Option<u64>>,
+    }
+}
+
+impl KeyQuotasUpdate {
+    fn limit(&self) -> Result<NamespaceLimit> {
+        let of_tier = self.tier.as_ref().map(|tier| tier.0.max_namespaces());
+        match self.max_namespaces.0.or(of_tier) {
+            Some(None) => Ok(NamespaceLimit::Unlimited),
+            Some(Some(max @ ..=NAMESPACE_LIMIT_MAX)) => Ok(NamespaceLimit::Max(max)),
+            Some(Some(max)) => Err(invalid(
+                "max_namespaces",
+                format!(
+                    "expected at most {NAMESPACE_LIMIT_MAX}, or null for no limit, found {max}"
+                ),
+            )),
+            None => Err(invalid("quotas", "expected `max_namespaces` or `tier`")),
+        }
     }
 }
 
@@ -56,11 +87,16 @@ impl FromJson<'_> for Names {
     }
 }
 
-/// Parses a new key. Errors: `Malformed`, `InvalidRequest`.
-pub(in crate::http) fn parse_key(body: &[u8], meter: &Meter) -> Result<KeySpec> {
+/// Parses a new key and its limit. Errors: `Malformed`, `InvalidRequest`.
+pub(in crate::http) fn parse_key(body: &[u8], meter: &Meter) -> Result<(KeySpec, NamespaceLimit)> {
     let fields = parse_object(body, meter)?;
     let key = KeyRequest::read("", &fields)?;
-    Ok(KeySpec {
+    let limit = key
+        .quotas
+        .as_ref()
+        .map(KeyQuotasUpdate::limit)
+        .transpose()?;
+    let spec = KeySpec {
         name: required(key.name, "", "name")?,
         role: parse_role(&required(key.role, "", "role")?)?,
         namespaces: required(key.namespaces, "", "namespaces")?.0,
@@ -70,7 +106,13 @@ pub(in crate::http) fn parse_key(body: &[u8], meter: &Meter) -> Result<KeySpec> 
             .map(|names| names.0)
             .unwrap_or_default(),
         ttl_seconds: key.ttl_seconds.map(|ttl| ttl.0),
-    })
+    };
+    Ok((spec, limit.unwrap_or_default()))
+}
+
+/// Parses the quotas of a key. Errors: `Malformed`, `InvalidRequest`.
+pub(in crate::http) fn parse_key_quotas(body: &[u8], meter: &Meter) -> Result<NamespaceLimit> {
+    KeyQuotasUpdate::read("", &parse_object(body, meter)?)?.limit()
 }
 
 /// Parses the grace period of a rotation, in seconds; the body may be empty. Errors: `Malformed`, `InvalidRequest`.
@@ -134,6 +176,25 @@ impl From<NewKey> for KeyView {
         Self {
             key: Some(new.secret),
             ..new.key.into()
+        }
+    }
+}
+
+/// The quotas of a key, and their use.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "KeyQuotas"))]
+pub(in crate::http) struct KeyQuotasView {
+    /// The number of namespaces that the key may create; null is unlimited.
+    max_namespaces: Option<u64>,
+    /// The namespaces that count against that limit, sorted by name.
+    namespaces: Vec<String>,
+}
+
+impl From<KeyQuotas> for KeyQuotasView {
+    fn from(quotas: KeyQuotas) -> Self {
+        Self {
+            max_namespaces: quotas.max_namespaces,
+            namespaces: quotas.namespaces,
         }
     }
 }

@@ -34,7 +34,7 @@ object! {
         max_concurrent_queries: Explicit<Option<u64>>,
         /// Dimensions of a vector attribute.
         max_dimension: Explicit<Option<u64>>,
-        /// Rows or groups that a query asks for.
+        /// Rows, groups or values of a facet that a query asks for.
         max_results_per_query: Explicit<Option<u64>>,
         /// Documents in a write or a bulk load.
         max_batch_size: Explicit<Option<u64>>,
@@ -64,7 +64,7 @@ object! {
 }
 
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline, with = "String"))]
-struct TierName(Tier);
+pub(super) struct TierName(pub(super) Tier);
 
 impl FromJson<'_> for TierName {
     fn from_json(path: &str, value: &Value) -> Result<Self> {

@@ -15,7 +15,9 @@ use crate::http::dto::history::{
     BackupReply, BackupRestore, Backups, CheckpointView, MergeReply, MergeRequest, NewBackup,
     NewSnapshot, RestoreReply, SnapshotRestore, Snapshots, UndoReply, UndoRequest, VersionsReply,
 };
-use crate::http::dto::keys::{AuditLog, KeyRequest, KeyView, Keys, Rotation};
+use crate::http::dto::keys::{
+    AuditLog, KeyQuotasUpdate, KeyQuotasView, KeyRequest, KeyView, Keys, Rotation,
+};
 use crate::http::dto::load::LoadReply;
 use crate::http::dto::multi::MultiQuery;
 use crate::http::dto::namespace::{Metadata, Namespaces, SchemaReply};
@@ -178,6 +180,9 @@ pub(super) fn document() -> Value {
     api.route("get", KEYS, "keys", "Lists the stored API keys (admin).").query("cursor", text).query("page_size", page_size).reply::<Keys>(200);
     api.route("get", KEY, "key", "Returns an API key without its secret (admin).").reply::<KeyView>(200);
     api.route("post", KEY_ROTATE, "rotateKey", "Replaces the secret of an API key (admin).").body::<Rotation>().reply::<KeyView>(200);
+    api.route("get", KEY_QUOTAS, "keyQuotas", "Returns the limit on the namespaces that an API key creates, and its use (admin).").reply::<KeyQuotasView>(200);
+    api.route("put", KEY_QUOTAS, "setKeyQuotas", "Changes the limit on the namespaces that an API key creates (admin).")
+        .body::<KeyQuotasUpdate>().reply::<KeyQuotasView>(200);
     api.route("delete", KEY, "revokeKey", "Revokes an API key (admin).").reply::<Status>(200);
     api.route("get", TENANTS, "tenants", "Lists namespaces with their status and quotas (admin).")
         .query("cursor", text).query("page_size", page_size).reply::<Tenants>(200);
