@@ -16,6 +16,8 @@ use super::branches::compact;
 use super::rig::{Rig, WRITE, assert_includes, forgetful};
 use super::{app_over, request, send};
 
+mod concurrent;
+
 /// A server with the keys `ada`, `ben` and `cy`, each its own secret.
 struct Editors(Router);
 

@@ -62,6 +62,14 @@ impl Namespace {
         Ok(!std::mem::replace(&mut waiting.running, true))
     }
 
+    /// Returns requests of the last group to the front of the queue, in their order.
+    pub(crate) fn put_back(&self, requests: Vec<(WriteRequest, WriteReply)>) {
+        let mut waiting = self.queue.0.lock();
+        for request in requests.into_iter().rev() {
+            waiting.requests.push_front(request);
+        }
+    }
+
     /// Takes the requests of the next commit. `None` tells the committing task to end.
     pub(crate) fn next_group(&self) -> Option<(Arc<[WriteRequest]>, Vec<WriteReply>)> {
         let mut waiting = self.queue.0.lock();

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::stage::NewestVersion;
 use crate::lsm::entry::Author;
 
 /// The API keys of a group's requests. Consecutive requests with the same key share an author.
@@ -37,6 +38,21 @@ impl Authors {
     /// The author of a request, by its number in the group.
     pub(super) fn of(&self, request: usize) -> usize {
         self.of_requests.get(request).copied().unwrap_or_default()
+    }
+
+    /// Whether the requests so far have more than one key.
+    pub(super) fn are_several(&self) -> bool {
+        self.all.len() > 1
+    }
+
+    /// Whether the key of the latest request wrote an earlier version.
+    pub(super) fn is_of_latest_key(&self, version: NewestVersion) -> bool {
+        let author = match version {
+            NewestVersion::Row { batch, .. } => self.of_batches.get(batch),
+            NewestVersion::Deleted { by } => self.of_requests.get(by),
+        };
+        let author = author.and_then(|author| self.all.get(*author));
+        author.map(|author| &author.key) == self.all.last().map(|latest| &latest.key)
     }
 
     /// Counts rows of a batch.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::gather::gather;
-use super::group::{self, Disposition, Group};
+use super::group::{self, Disposition, Group, Outcomes};
 use crate::error::{Error, ErrorKind, Result};
 use crate::lsm::entry::Id16;
 use crate::maintain;
@@ -13,7 +13,6 @@ use crate::namespace::{
 };
 use crate::telemetry::Span;
 use crate::telemetry::metrics::AppendOutcome;
-use crate::types::document::WriteOutcome;
 use crate::types::{WalSeq, limits};
 
 /// Groups of at least this size are evaluated and encoded on the compute pool.
@@ -24,7 +23,7 @@ pub(super) async fn commit_group(
     namespace: &Arc<Namespace>,
     guard: &mut LogGuard<'_>,
     requests: &Arc<[WriteRequest]>,
-) -> Result<Vec<Result<WriteOutcome>>> {
+) -> Result<Outcomes> {
     let mut caught_up = false;
     for _ in 0..limits::LOST_SLOTS_MAX {
         let log = guard.live().await?;

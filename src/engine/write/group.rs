@@ -35,6 +35,8 @@ pub(super) enum Disposition {
     RepeatsInGroup(usize),
     /// Rejected, without affecting the rest of the group.
     Refused(Error),
+    /// Left for the next commit.
+    Deferred,
 }
 
 /// An evaluated group.
@@ -96,6 +98,8 @@ pub(super) struct Draft<'a> {
     /// The size of the namespace after the requests so far, if a quota limits it.
     footprint: Footprint,
     authors: Authors,
+    /// The API keys with a deferred request. Their later requests must not overtake it.
+    waiting: Vec<Option<Arc<str>>>,
 }
 
 impl<'a> Draft<'a> {
@@ -118,6 +122,7 @@ impl<'a> Draft<'a> {
             n_rows: 0,
             footprint: gathered.allowance.footprint,
             authors: Authors::default(),
+            waiting: Vec::new(),
         }
     }
 
@@ -125,6 +130,9 @@ impl<'a> Draft<'a> {
         let position = self.n_requests;
         self.n_requests += 1;
         self.authors.add(request.batch.author.as_ref());
+        if self.waiting.contains(&request.batch.author) {
+            return Disposition::Deferred;
+        }
         match self.repeated(request) {
             Ok(Some(disposition)) => return disposition,
             Ok(None) => {}
@@ -137,8 +145,10 @@ impl<'a> Draft<'a> {
             Some(_) => self.add_operations(position, &request.batch),
             None => self.add_batch(position, &request.batch),
         };
-        if let Ok(Disposition::Applies(outcome)) = &evaluated {
-            self.remember(position, request, outcome);
+        match &evaluated {
+            Ok(Disposition::Applies(outcome)) => self.remember(position, request, outcome),
+            Ok(Disposition::Deferred) => self.waiting.push(request.batch.author.clone()),
+            _ => {}
         }
         evaluated.unwrap_or_else(Disposition::Refused)
     }
@@ -148,7 +158,9 @@ impl<'a> Draft<'a> {
             Some(bound) => bound,
             None => bind::bind(&self.schema, batch, self.gathered.now)?,
         };
-        let outcome = self.take(position, batch, bound)?;
+        let Some(outcome) = self.take(position, batch, bound)? else {
+            return Ok(Disposition::Deferred);
+        };
         Ok(
             match batch.purge.is_some() && outcome.rows_deleted == Some(0) {
                 true => self.unchanged(outcome),
@@ -165,9 +177,11 @@ impl<'a> Draft<'a> {
         };
         let mut bound = bind::bind(schema, &net.batch, now)?;
         bound.schema_changed = bound.schema != *self.schema;
-        let bytes_written = self.take(position, &net.batch, bound)?.bytes_written;
+        let Some(taken) = self.take(position, &net.batch, bound)? else {
+            return Ok(Disposition::Deferred);
+        };
         Ok(Disposition::Applies(WriteOutcome {
-            bytes_written,
+            bytes_written: taken.bytes_written,
             ..net.outcome
         }))
     }
@@ -222,18 +236,21 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Applies a bound request atomically.
+    /// Applies a bound request atomically; `None` if it needs another commit.
     fn take(
         &mut self,
         position: usize,
         batch: &WriteBatch,
         bound: BoundWrite,
-    ) -> Result<WriteOutcome> {
+    ) -> Result<Option<WriteOutcome>> {
         if bound.schema_changed {
             check_level(&bound.schema, self.gathered.format_level)?;
         }
         let matched = self.gathered.matched.as_ref().filter(|_| position == 0);
         let changes = Stage::new(self, &bound, batch).run(position, matched)?;
+        if self.overwrites_another_key(&changes) {
+            return Ok(None);
+        }
         let footprint = self.check_quotas(batch, &bound, &changes)?;
         let Changes {
             newest,
@@ -255,7 +272,18 @@ impl<'a> Draft<'a> {
         if bound.schema_changed {
             self.schema = Arc::new(bound.schema);
         }
-        Ok(outcome)
+        Ok(Some(outcome))
+    }
+
+    /// Whether the latest request changes a document that another API key has changed in this group. An entry holds one version
+    /// and one author of each document, and an undo needs both.
+    #[allow(
+        clippy::disallowed_methods,
+        reason = "the answer is the same in any order"
+    )]
+    fn overwrites_another_key(&self, changes: &Changes) -> bool {
+        let mut earlier = changes.newest.keys().filter_map(|id| self.newest.get(id));
+        self.authors.are_several() && earlier.any(|one| !self.authors.is_of_latest_key(*one))
     }
 
     /// Returns the size of the namespace after a request. Errors: `QuotaExceeded`.
@@ -427,8 +455,11 @@ fn check_body(keyed: &KeyedRequest, body: Id16) -> Result<()> {
     ))
 }
 
+/// The outcome of each request of a group; `None` if it was deferred.
+pub(super) type Outcomes = Vec<Option<Result<WriteOutcome>>>;
+
 /// Fills in the seq and resolves replays within the group.
-pub(super) fn outcomes(dispositions: Vec<Disposition>, seq: WalSeq) -> Vec<Result<WriteOutcome>> {
+pub(super) fn outcomes(dispositions: Vec<Disposition>, seq: WalSeq) -> Outcomes {
     let applied: Vec<Option<WriteOutcome>> = dispositions
         .iter()
         .map(|disposition| match disposition {
@@ -439,17 +470,19 @@ pub(super) fn outcomes(dispositions: Vec<Disposition>, seq: WalSeq) -> Vec<Resul
             Disposition::Unchanged(_)
             | Disposition::Repeats(_)
             | Disposition::RepeatsInGroup(_)
-            | Disposition::Refused(_) => None,
+            | Disposition::Refused(_)
+            | Disposition::Deferred => None,
         })
         .collect();
     dispositions
         .into_iter()
         .enumerate()
         .map(|(position, disposition)| match disposition {
-            Disposition::Refused(error) => Err(error),
-            Disposition::Unchanged(outcome) | Disposition::Repeats(outcome) => Ok(outcome),
-            Disposition::Applies(_) => settled(&applied, position),
-            Disposition::RepeatsInGroup(first) => settled(&applied, first),
+            Disposition::Refused(error) => Some(Err(error)),
+            Disposition::Unchanged(outcome) | Disposition::Repeats(outcome) => Some(Ok(outcome)),
+            Disposition::Applies(_) => Some(settled(&applied, position)),
+            Disposition::RepeatsInGroup(first) => Some(settled(&applied, first)),
+            Disposition::Deferred => None,
         })
         .collect()
 }

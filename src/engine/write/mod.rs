@@ -97,23 +97,30 @@ async fn drain_queue(namespace: Arc<Namespace>) {
             let committed = span
                 .scope(commit_group(&namespace, &mut guard, &requests))
                 .await;
-            observe_commit(
-                &namespace,
-                committed.as_ref().err(),
-                requests.len(),
-                began_ms,
-            );
+            let n_answered = committed
+                .as_ref()
+                .map_or(requests.len(), |all| all.iter().flatten().count());
+            observe_commit(&namespace, committed.as_ref().err(), n_answered, began_ms);
             committed.unwrap_or_else(|error| {
                 span.fail(error.code().name());
-                requests.iter().map(|_| Err(error.duplicate())).collect()
+                requests
+                    .iter()
+                    .map(|_| Some(Err(error.duplicate())))
+                    .collect()
             })
         };
         drop(guard);
-        for (reply, outcome) in replies.into_iter().zip(outcomes) {
+        let mut deferred = Vec::new();
+        for ((request, reply), outcome) in requests.iter().zip(replies).zip(outcomes) {
+            let Some(outcome) = outcome else {
+                deferred.push((request.clone(), reply));
+                continue;
+            };
             drop(reply.span);
             // The client may have disconnected; the write stands.
             let _ = reply.sender.send(outcome);
         }
+        namespace.put_back(deferred);
     }
 }
 

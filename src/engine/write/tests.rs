@@ -91,11 +91,14 @@ fn commit_of(requests: &[WriteRequest]) -> Commit {
 #[test]
 fn entry_tells_which_key_wrote_each_document_that_is_left_and_each_delete() {
     let requests = [
-        request("a", &[5, 1], &[9]),
+        request("a", &[5, 2], &[9]),
         request("a", &[2], &[]),
-        request("b", &[1, 3], &[8, 5]),
+        request("b", &[1], &[8, 6]),
         request("c", &[3], &[]),
-        request("a", &[], &[7]),
+        // The first overwrites another key, and the second must not overtake it.
+        request("b", &[3], &[]),
+        request("b", &[4], &[]),
+        request("a", &[], &[7, 5]),
     ];
     let commit = commit_of(&requests);
     let Entry::Write(write) = &commit.entry else {
@@ -107,13 +110,13 @@ fn entry_tells_which_key_wrote_each_document_that_is_left_and_each_delete() {
         .collect();
     assert_eq!(
         authors,
-        [("a", 1, 1), ("b", 1, 2), ("c", 1, 0), ("a", 0, 1)]
+        [("a", 1, 1), ("b", 1, 2), ("c", 1, 0), ("a", 0, 2)]
     );
     let ids = |column: &ArrayRef| rows::ids_of(column);
     let upserts = commit.effects.upserts.expect("rows");
     assert_eq!(ids(rows::id_column(&upserts)), [2, 1, 3].map(DocId::Uint));
     let deletes = commit.effects.deletes.expect("deletes");
-    assert_eq!(ids(&deletes), [9, 5, 8, 7].map(DocId::Uint));
+    assert_eq!(ids(&deletes), [9, 6, 8, 5, 7].map(DocId::Uint));
 }
 
 #[test]
