@@ -17,6 +17,8 @@ use super::rig::{Rig, WRITE, assert_includes, forgetful};
 use super::{app_over, request, send};
 
 mod concurrent;
+mod conversions;
+mod repeated;
 
 /// A server with the keys `ada`, `ben` and `cy`, each its own secret.
 struct Editors(Router);
@@ -117,7 +119,7 @@ async fn undo_of_a_key_keeps_later_work_of_others_in_the_tail_after_a_flush_and_
         }
         rig.restart().await;
         let (editors, before) = (Editors::of(&rig), rig.documents("t").await);
-        let counts = json!({"rows_matched": 6, "rows_with_later_writes": 4, "rows_upserted": 2, "rows_deleted": 1});
+        let counts = json!({"rows_matched": 6, "rows_with_later_writes": 4, "rows_upserted": 2, "rows_deleted": 1, "log_truncated": false});
         assert_includes(
             &editors
                 .post("ada", "undo", json!({"key": "ben", "dry_run": true}))
@@ -259,7 +261,7 @@ async fn undo_out_of_reach_names_the_cause_and_changes_nothing() {
     }
     assert_includes(
         &rig.ok("POST", "undo", json!({"key": "nobody"})).await,
-        json!({"rows_matched": 0, "seq": newest}),
+        json!({"rows_matched": 0, "seq": newest, "log_truncated": true}),
     );
     assert_includes(
         &rig.get("documents/1/history").await,

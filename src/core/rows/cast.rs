@@ -50,7 +50,7 @@ pub fn cast(rows: &RecordBatch, casts: &[Cast], schema: &NamespaceSchema) -> Res
 }
 
 /// Converts a list to a vector. Errors: a description of the offending value.
-fn vector_of(kind: AttributeType, list: &Value) -> Result<Value, String> {
+pub(super) fn vector_of(kind: AttributeType, list: &Value) -> Result<Value, String> {
     let (AttributeType::Vector { dims, element }, Value::Array(items)) = (kind, list) else {
         return Err("nothing".to_owned());
     };

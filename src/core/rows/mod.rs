@@ -14,6 +14,7 @@ pub mod align;
 pub mod build;
 pub mod cast;
 pub mod cell;
+pub mod convert;
 pub mod fields;
 mod hidden;
 pub mod ids;

@@ -186,7 +186,13 @@ impl Revert {
 
     /// Takes back the write that produced the next version.
     pub fn undo(&mut self, version: Option<Fields>) {
-        (self.actual, self.is_touched) = (version, true);
+        self.is_touched = true;
+        self.skip(version);
+    }
+
+    /// Leaves out a version that is neither taken back now nor kept: an earlier undo wrote it, or has taken it back.
+    pub fn skip(&mut self, version: Option<Fields>) {
+        self.actual = version;
     }
 
     /// Keeps the write that produced the next version. A change to a document that an undone write created keeps all of it.
@@ -206,6 +212,11 @@ impl Revert {
             _ => self.reverted.clone_from(&version),
         }
         self.actual = version;
+    }
+
+    /// The last version that was written.
+    pub fn actual(&self) -> Option<&Fields> {
+        self.actual.as_ref()
     }
 
     /// Whether a kept write followed an undone one.

@@ -223,8 +223,9 @@ impl Pass<'_> {
                 .get(&ids)
                 .await?;
             let (documents, conflicts) = self.resolve(&schema, differences, ours);
+            let planned = Commits::planned(documents.iter().map(|(_, fields)| fields.as_ref()));
             if !self.writes {
-                self.report.commits.add_planned(&documents);
+                self.report.commits.add(planned, None);
             } else {
                 refuse_conflicts(self.request, conflicts.len() as u64, &conflicts)?;
                 if !documents.is_empty() || schema != view.schema {
@@ -232,9 +233,10 @@ impl Pass<'_> {
                         schema,
                         documents,
                         author: self.request.author.clone(),
+                        undo: None,
                     };
                     match write::replace(self.source, &view, replacement).await? {
-                        Some(outcome) => self.report.commits.add(&outcome),
+                        Some(outcome) => self.report.commits.add(planned, Some(outcome.seq)),
                         None => continue,
                     }
                 }

@@ -1,15 +1,18 @@
 //! Operations on a namespace's history: copies, restores, backups, merges of branches, undos and the versions of a document.
 //!
 //! Owns: other buckets, and reading the log for its writes. Must not know: HTTP, query execution. Read `copy.rs` first, then
-//! `backup/`; `merge.rs` and `undo.rs` stand alone.
+//! `backup/`; `merge.rs` and `undo.rs` each name their own parts.
 
 pub(crate) mod backup;
 mod copy;
+mod fold;
 mod merge;
+mod reader;
 mod receipts;
 mod remote;
 mod replay;
 mod source;
+mod survey;
 mod undo;
 mod versions;
 
@@ -30,7 +33,6 @@ use crate::error::{Error, Fact, Result};
 use crate::namespace::{Namespace, NodeState};
 use crate::rows;
 use crate::runtime::Permit;
-use crate::types::document::WriteOutcome;
 use crate::types::{NamespaceSchema, WalSeq};
 
 /// The documents of one commit of a merge or undo, in bytes of memory. Smaller ones are atomic.
@@ -54,20 +56,24 @@ pub struct Commits {
 }
 
 impl Commits {
-    fn add(&mut self, outcome: &WriteOutcome) {
-        self.count += 1;
-        self.last = Some(outcome.seq);
-        self.rows_upserted += outcome.rows_upserted.unwrap_or(0);
-        self.rows_deleted += outcome.rows_deleted.unwrap_or(0);
+    /// Counts the documents of a commit; `None` deletes one.
+    fn planned<'a>(documents: impl Iterator<Item = Option<&'a rows::Fields>>) -> Self {
+        let mut planned = Self::default();
+        for document in documents {
+            match document {
+                Some(_) => planned.rows_upserted += 1,
+                None => planned.rows_deleted += 1,
+            }
+        }
+        planned
     }
 
-    fn add_planned<T>(&mut self, documents: &[(T, Option<rows::Fields>)]) {
-        let n_upserts = documents
-            .iter()
-            .filter(|(_, fields)| fields.is_some())
-            .count();
-        self.rows_upserted += n_upserts as u64;
-        self.rows_deleted += (documents.len() - n_upserts) as u64;
+    /// Adds planned documents, and the position of their commit if there was one.
+    fn add(&mut self, planned: Self, seq: Option<WalSeq>) {
+        self.count += u64::from(seq.is_some());
+        self.last = seq.or(self.last);
+        self.rows_upserted += planned.rows_upserted;
+        self.rows_deleted += planned.rows_deleted;
     }
 
     /// Tells in an error that earlier commits stand.

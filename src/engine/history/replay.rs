@@ -2,16 +2,17 @@
 
 use std::sync::Arc;
 
+use super::reader::{Conversion, PastReader};
 use crate::error::{Code, Error, Fact, Result};
 use crate::format::{Effects, path};
 use crate::lsm::entry::Author;
 use crate::lsm::{Entry, Segment, SlotHeader};
 use crate::namespace::{Namespace, View, is_missing, not_retained};
 use crate::query::request::Point;
-use crate::read;
-use crate::rows::{self, FieldReader, Fields};
-use crate::types::{DocId, WalSeq};
+use crate::rows::{self, Fields};
+use crate::types::{DocId, NamespaceSchema, WalSeq};
 use crate::wal::SlotReader;
+use crate::write::Selection;
 
 /// Retained manifests tried as the start of a replay: the oldest may be collected at any moment.
 const STARTS_MAX: usize = 3;
@@ -22,11 +23,32 @@ pub(super) type Key = Option<Arc<str>>;
 /// An entry that matters to the history of documents.
 #[derive(Debug)]
 pub(super) enum Step {
-    Write(Vec<Author>, Effects),
+    Write(Write),
     /// A bulk load, which writes segments directly.
     Load(Vec<Segment>),
     /// The key of the last bulk load.
     Receipt(Arc<str>),
+}
+
+/// An entry with rows or deletes.
+#[derive(Debug)]
+pub(super) struct Write {
+    authors: Vec<Author>,
+    pub(super) effects: Effects,
+    /// The writes that it takes back, if it is an undo.
+    pub(super) undo: Option<Arc<Selection>>,
+    /// Whether it changes the type of an attribute, and so rewrites documents.
+    converts: bool,
+}
+
+/// A version that a step wrote.
+#[derive(Debug)]
+pub(super) struct Edit {
+    /// The index of its id among those asked for.
+    pub(super) at: usize,
+    /// The key, unless it is a load.
+    pub(super) key: Key,
+    pub(super) fields: Option<Fields>,
 }
 
 /// A position in the log.
@@ -38,6 +60,9 @@ pub(super) struct Replay {
     seq: WalSeq,
     /// The last entry with rows in the log, or a later flushed position. A flush that begins after it is a bulk load.
     last_write: WalSeq,
+    schema: Arc<NamespaceSchema>,
+    /// The changes of type so far.
+    pub(super) conversions: Vec<Conversion>,
 }
 
 impl Replay {
@@ -62,6 +87,8 @@ impl Replay {
             start: header,
             seq: start.seq,
             last_write: start.unflushed().pop().unwrap_or(start.state.flushed_seq),
+            schema: Arc::clone(&start.schema),
+            conversions: Vec::new(),
         })
     }
 
@@ -78,10 +105,17 @@ impl Replay {
                 .with_fact(Fact::Seq(self.seq.next())));
             };
             self.seq = slot.header.seq;
+            let converts = self.follow_schema(&slot.entry);
             let step = match slot.entry {
                 Entry::Write(write) if !slot.effects.is_empty() => {
                     self.last_write = self.seq;
-                    Step::Write(write.authors, slot.effects)
+                    let undo = write.authors.last().and_then(Selection::of_mark);
+                    Step::Write(Write {
+                        authors: write.authors,
+                        effects: slot.effects,
+                        undo: undo.map(Arc::new),
+                        converts,
+                    })
                 }
                 Entry::Write(write) => match write.authors.first() {
                     Some(author) => Step::Receipt(Arc::clone(&author.key)),
@@ -102,6 +136,22 @@ impl Replay {
         Ok(None)
     }
 
+    /// Adopts the schema of an entry, and returns whether it converts an attribute.
+    fn follow_schema(&mut self, entry: &Entry) -> bool {
+        let schema = match entry {
+            Entry::Write(write) => write.schema.as_ref(),
+            Entry::Schema { schema, .. } => Some(schema),
+            Entry::Lost { schema, .. } => schema.as_ref(),
+            _ => None,
+        };
+        let Some(schema) = schema else { return false };
+        let n_before = self.conversions.len();
+        self.conversions
+            .extend(Conversion::between(&self.schema, schema));
+        self.schema = Arc::clone(schema);
+        self.conversions.len() > n_before
+    }
+
     async fn check_floor(&self) -> Result<()> {
         let newest = self.namespace.live_view().await?;
         match newest.state.floor > self.start.slot.block {
@@ -115,68 +165,78 @@ impl Replay {
     }
 }
 
-/// The upserts of a write by row, then its deletes, each with its key.
-pub(super) fn edits<'a>(
-    authors: &'a [Author],
-    effects: &'a Effects,
-) -> impl Iterator<Item = (DocId, Option<usize>, Option<&'a Arc<str>>)> {
-    let keys = move |count: fn(&Author) -> u64| {
-        let known = authors.iter().flat_map(move |author| {
-            (0..count(author)).map(move |_| Some(&author.key).filter(|key| !key.is_empty()))
-        });
-        known.chain(std::iter::repeat(None))
-    };
-    let upserts = effects
-        .upserts
-        .iter()
-        .flat_map(|batch| rows::ids_of(rows::id_column(batch)));
-    let upserts = upserts
-        .zip(keys(|author| author.rows))
-        .enumerate()
-        .map(|(row, (id, key))| (id, Some(row), key));
-    let deletes = effects.deletes.iter().flat_map(rows::ids_of);
-    upserts.chain(
-        deletes
-            .zip(keys(|author| author.deletes))
-            .map(|(id, key)| (id, None, key)),
-    )
+impl Write {
+    /// The upserts by row, then the deletes, each with its key.
+    pub(super) fn edits(&self) -> impl Iterator<Item = (DocId, Option<usize>, Option<&Arc<str>>)> {
+        let keys = move |count: fn(&Author) -> u64| {
+            let known = self.authors.iter().flat_map(move |author| {
+                (0..count(author)).map(move |_| Some(&author.key).filter(|key| !key.is_empty()))
+            });
+            known.chain(std::iter::repeat(None))
+        };
+        let upserts = self.effects.upserts.iter();
+        let upserts = upserts
+            .flat_map(|batch| rows::ids_of(rows::id_column(batch)))
+            .zip(keys(|author| author.rows))
+            .enumerate()
+            .map(|(row, (id, key))| (id, Some(row), key));
+        let deletes = self.effects.deletes.iter().flat_map(rows::ids_of);
+        upserts.chain(
+            deletes
+                .zip(keys(|author| author.deletes))
+                .map(|(id, key)| (id, None, key)),
+        )
+    }
 }
 
 impl Step {
-    /// The versions that it wrote of the ascending `ids`: the index of the id, the key unless it is a load, and the document.
+    /// The versions that it wrote of the ascending `ids`.
     pub(super) async fn versions(
         &self,
         namespace: &Namespace,
         ids: &[DocId],
-        reader: &FieldReader,
-    ) -> Result<Vec<(usize, Key, Option<Fields>)>> {
+        reader: &PastReader,
+    ) -> Result<Vec<Edit>> {
         let mut found = Vec::new();
         match self {
-            Self::Write(authors, effects) => {
-                for (id, row, key) in edits(authors, effects) {
+            Self::Write(write) => {
+                for (id, row, key) in write.edits() {
                     if let Ok(at) = ids.binary_search(&id) {
-                        let fields = effects
-                            .upserts
-                            .as_ref()
-                            .zip(row)
-                            .map(|(batch, row)| reader.read(batch, row));
-                        found.push((at, key.cloned(), fields));
+                        let row = write.effects.upserts.as_ref().zip(row);
+                        found.push(Edit {
+                            at,
+                            key: key.cloned(),
+                            fields: row.map(|(batch, row)| reader.row(batch, row)),
+                        });
                     }
                 }
             }
             Self::Load(segments) => {
                 for segment in segments {
-                    let stored = read::documents_in(namespace, segment, ids, reader).await?;
-                    found.extend(
-                        stored
-                            .into_iter()
-                            .map(|(at, fields)| (at, None, Some(fields))),
-                    );
+                    let stored = reader.in_segment(namespace, segment, ids).await?;
+                    found.extend(stored.into_iter().map(|(at, fields)| Edit {
+                        at,
+                        key: None,
+                        fields: Some(fields),
+                    }));
                 }
             }
             Self::Receipt(_) => {}
         }
         Ok(found)
+    }
+
+    /// The writes that it takes back, if it is an undo.
+    pub(super) fn undo(&self) -> Option<&Arc<Selection>> {
+        match self {
+            Self::Write(write) => write.undo.as_ref(),
+            Self::Load(_) | Self::Receipt(_) => None,
+        }
+    }
+
+    /// Whether one of its versions only stores `before` under a new type.
+    pub(super) fn only_converts(&self, edit: &Edit, before: Option<&Fields>) -> bool {
+        matches!(self, Self::Write(write) if write.converts) && edit.fields.as_ref() == before
     }
 }
 

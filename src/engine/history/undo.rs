@@ -1,29 +1,24 @@
 //! Takes back writes by committing the documents as they would be without them.
 //!
-//! A first pass over the log finds the documents. Another, for each commit's worth of them, folds their versions.
+//! A first pass over the log finds the documents (`survey.rs`). Another, for each commit's worth of them, folds their versions
+//! (`fold.rs`). Each commit records the selection, so that later undos leave those writes out too.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use futures::stream::TryStreamExt;
-
+use super::fold::{Fold, PastUndo};
+use super::reader::PastReader;
 use super::receipts::void_receipts;
-use super::replay::{self, Replay, Step, edits, is_too_early};
+use super::replay::{self, Replay, Step, is_too_early};
+use super::survey::Survey;
 use super::{COMMIT_BYTES, Commits, TRIES_MAX, check_running, commit_share, reserve};
-use crate::error::{Code, Error, ErrorKind, Result};
-use crate::lsm::Segment;
+use crate::error::{Error, Result};
 use crate::maintain;
 use crate::namespace::{Namespace, View};
 use crate::query::request::Point;
-use crate::read::{self, Documents};
-use crate::rows::three_way::Revert;
-use crate::rows::{self, FieldReader};
-use crate::types::{DocId, WalSeq};
-use crate::write::{self, Replacement};
-
-/// Documents that one undo may touch: their ids are held in memory.
-const DOCUMENTS_MAX: usize = 1_000_000;
+use crate::read;
+use crate::rows::{Fields, convert};
+use crate::types::{DocId, NamespaceSchema, WalSeq};
+use crate::write::{self, Replacement, Selection};
 
 /// A request to take back writes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -47,6 +42,8 @@ pub struct UndoReport {
     pub seq: WalSeq,
     /// The position after which writes were considered.
     pub since: WalSeq,
+    /// Whether the request had no `since` and the log no longer has the writes before this one.
+    pub is_log_truncated: bool,
     /// The position up to which writes were considered.
     pub until: WalSeq,
     /// Documents that the selected writes touched.
@@ -57,14 +54,12 @@ pub struct UndoReport {
     pub commits: Commits,
 }
 
-/// An undo from one start.
+/// An undo of the documents that a survey found.
 struct Run<'a> {
     namespace: &'a Arc<Namespace>,
     request: &'a Undo,
-    start: Arc<View>,
-    range: RangeInclusive<WalSeq>,
-    /// The positions of the bulk loads to take back.
-    loads: BTreeSet<WalSeq>,
+    selection: Arc<Selection>,
+    survey: &'a Survey,
 }
 
 /// Takes back the selected writes. Repeating an undo that failed halfway completes it.
@@ -89,9 +84,11 @@ pub(crate) async fn undo(namespace: &Arc<Namespace>, request: &Undo) -> Result<U
     };
     let _memory = reserve(namespace).await?;
     let mut failure = maintain::unsettled(namespace);
-    for start in replay::starts(namespace, request.since.as_ref(), &newest).await? {
+    let starts = replay::starts(namespace, request.since.as_ref(), &newest).await?;
+    for (n_lost, start) in starts.into_iter().enumerate() {
         let mut report = UndoReport {
             until,
+            is_log_truncated: n_lost > 0,
             ..UndoReport::default()
         };
         let attempt = async {
@@ -103,15 +100,7 @@ pub(crate) async fn undo(namespace: &Arc<Namespace>, request: &Undo) -> Result<U
                     start.seq
                 )));
             }
-            Run {
-                namespace,
-                request,
-                range: start.seq.next()..=until,
-                start,
-                loads: BTreeSet::new(),
-            }
-            .run(newest.seq, &mut report)
-            .await
+            undo_after(namespace, request, &start, &mut report).await
         };
         let Err(error) = attempt.await else {
             return Ok(UndoReport {
@@ -130,177 +119,208 @@ pub(crate) async fn undo(namespace: &Arc<Namespace>, request: &Undo) -> Result<U
     Err(failure)
 }
 
+/// Takes back the selected writes after `start`.
+async fn undo_after(
+    namespace: &Arc<Namespace>,
+    request: &Undo,
+    start: &Arc<View>,
+    report: &mut UndoReport,
+) -> Result<()> {
+    let selection = Selection {
+        since: start.seq,
+        until: report.until,
+        key: request.key.clone(),
+    };
+    let (mut reach, mut n_tries) = (WalSeq(0), 0);
+    while n_tries < TRIES_MAX {
+        (report.rows_matched, report.rows_with_later_writes) = (0, 0);
+        if request.dry_run {
+            report.commits = Commits::default();
+        }
+        let survey = Survey::of(namespace, &selection, start, reach).await?;
+        let Some(first) = survey.first else {
+            return Ok(());
+        };
+        if !request.dry_run {
+            let range = start.seq.next()..=selection.until;
+            void_receipts(namespace, request.key.as_ref(), &range).await?;
+        }
+        let run = Run {
+            namespace,
+            request,
+            // Later undos read the log from this `since`, so it is as late as possible.
+            selection: Arc::new(Selection {
+                since: WalSeq(first.0 - 1),
+                ..selection.clone()
+            }),
+            survey: &survey,
+        };
+        match run.run(report).await {
+            Ok(true) => return Ok(()),
+            Ok(false) => n_tries += 1,
+            // The state before an earlier undo has lost its files.
+            Err(error) if is_too_early(&error) && survey.start.seq < start.seq => {
+                reach = survey.start.seq.next();
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    Err(maintain::unsettled(namespace))
+}
+
 impl Run<'_> {
-    fn selects(&self, seq: WalSeq, key: Option<&Arc<str>>) -> bool {
-        self.range.contains(&seq)
-            && self
-                .request
-                .key
-                .as_ref()
-                .is_none_or(|wanted| Some(wanted) == key)
+    /// Reverts all documents; `false` if the survey is outdated.
+    async fn run(&self, report: &mut UndoReport) -> Result<bool> {
+        let batches = self.batches();
+        // A value that does not fit its new type must refuse the undo before its first commit.
+        if batches.len() > 1 && !self.survey.conversions.is_empty() && !self.request.dry_run {
+            for ids in &batches {
+                self.revert(ids, false, &mut UndoReport::default()).await?;
+            }
+        }
+        for ids in &batches {
+            if !self.revert(ids, !self.request.dry_run, report).await? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
-    async fn run(mut self, newest: WalSeq, report: &mut UndoReport) -> Result<()> {
-        let documents = self.find_documents(newest).await?;
-        report.rows_matched = documents.len() as u64;
-        if !self.request.dry_run && !documents.is_empty() {
-            void_receipts(self.namespace, self.request.key.as_ref(), &self.range).await?;
-        }
-        let (schema, usual) = (
-            Arc::clone(&self.namespace.view().schema),
-            read::document_bytes(&self.start),
-        );
-        let (mut ids, mut bytes) = (Vec::new(), 0);
-        for (id, size) in documents {
-            bytes += commit_share(&schema, size.max(usual) as usize);
-            ids.push(id);
+    /// The ids of each commit, ascending.
+    fn batches(&self) -> Vec<Vec<DocId>> {
+        let schema = Arc::clone(&self.namespace.view().schema);
+        let usual = read::document_bytes(&self.survey.start);
+        let (mut batches, mut ids, mut bytes) = (Vec::new(), Vec::new(), 0);
+        for (id, size) in &self.survey.documents {
+            bytes += commit_share(&schema, usual.max(*size) as usize);
+            ids.push(id.clone());
             if bytes >= COMMIT_BYTES {
-                self.revert(&std::mem::take(&mut ids), report).await?;
+                batches.push(std::mem::take(&mut ids));
                 bytes = 0;
             }
         }
-        match ids.is_empty() {
-            true => Ok(()),
-            false => self.revert(&ids, report).await,
-        }
+        batches.extend((!ids.is_empty()).then_some(ids));
+        batches
     }
 
-    /// Finds the documents of the selected writes, each with the size of its largest version among them.
-    async fn find_documents(&mut self, newest: WalSeq) -> Result<BTreeMap<DocId, u64>> {
-        let (mut replay, mut documents) = (
-            Replay::after(self.namespace, &self.start).await?,
-            BTreeMap::new(),
-        );
-        let mut last_load = None;
-        // A load's receipt may follow the end of the range.
-        while let Some((header, step)) = replay.next(newest).await? {
-            check_running(&self.namespace.shared)?;
-            let selected_load = match step {
-                Step::Write(authors, effects) => {
-                    for (id, row, _) in
-                        edits(&authors, &effects).filter(|(.., key)| self.selects(header.seq, *key))
-                    {
-                        let bytes = effects
-                            .upserts
-                            .as_ref()
-                            .zip(row)
-                            .map_or(0, |(batch, row)| rows::row_bytes(batch, row));
-                        note(&mut documents, id, bytes)?;
-                    }
-                    None
-                }
-                Step::Load(segments) if self.selects(header.seq, None) => {
-                    Some((header.seq, segments))
-                }
-                Step::Load(segments) => {
-                    last_load = Some((header.seq, segments));
-                    None
-                }
-                Step::Receipt(key) => last_load
-                    .take()
-                    .filter(|(seq, _)| self.selects(*seq, Some(&key))),
-            };
-            if let Some((seq, segments)) = selected_load {
-                self.loads.insert(seq);
-                self.note_loaded(segments, &mut documents).await?;
-            }
-        }
-        Ok(documents)
-    }
-
-    async fn note_loaded(
-        &self,
-        segments: Vec<Segment>,
-        documents: &mut BTreeMap<DocId, u64>,
-    ) -> Result<()> {
-        for segment in segments {
-            let bytes = segment.logical_bytes / segment.rows.max(1);
-            let mut columns = self
-                .namespace
-                .shared
-                .reader(&Arc::new(segment))
-                .id_columns()
-                .await?;
-            while let Some(ids) = columns.try_next().await? {
-                rows::ids_of(&ids)
-                    .into_iter()
-                    .try_for_each(|id| note(documents, id, bytes))?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Reverts some documents in one commit. Writes that arrive meanwhile are folded in.
-    async fn revert(&self, ids: &[DocId], report: &mut UndoReport) -> Result<()> {
-        let namespace = self.namespace;
+    /// Reverts some documents in one commit, folding in the writes that arrive meanwhile; `false` if the survey is outdated.
+    async fn revert(&self, ids: &[DocId], writes: bool, report: &mut UndoReport) -> Result<bool> {
+        let (namespace, survey) = (self.namespace, self.survey);
         let mut view = namespace.live_view().await?;
         let schema = Arc::clone(&view.schema);
-        let first = Documents::all(namespace, Arc::clone(&self.start))
-            .await?
-            .with_schema(&schema)
-            .get(ids)
-            .await?;
-        let mut reverts: Vec<Revert> = first.into_iter().map(Revert::new).collect();
-        let (mut replay, reader) = (
-            Replay::after(namespace, &self.start).await?,
-            FieldReader::new(&schema),
-        );
+        let reader = PastReader::new(&schema, &survey.conversions);
+        let first = reader.in_view(namespace, &survey.start, ids).await?;
+        let mut folds: Vec<Fold> = first
+            .into_iter()
+            .zip(self.past_undos(ids).await?)
+            .map(|(first, undos)| Fold::new(first, &self.selection, &undos))
+            .collect();
+        let mut replay = Replay::after(namespace, &survey.start).await?;
         for _ in 0..TRIES_MAX {
             while let Some((header, step)) = replay.next(view.seq).await? {
                 check_running(&namespace.shared)?;
-                for (at, key, version) in step.versions(namespace, ids, &reader).await? {
-                    match self.loads.contains(&header.seq) || self.selects(header.seq, key.as_ref())
-                    {
-                        true => reverts[at].undo(version),
-                        false => reverts[at].keep(version, &schema.nesting),
+                for edit in step.versions(namespace, ids, &reader).await? {
+                    let fold = &mut folds[edit.at];
+                    if step.only_converts(&edit, fold.revert.actual()) {
+                        continue;
+                    }
+                    let key = edit.key.as_ref().or(survey.load_keys.get(&header.seq));
+                    match self.undo_in(&step) {
+                        _ if step.undo().is_some() && header.seq > survey.end => return Ok(false),
+                        Some(_) => fold.leave_out(header.seq, key, edit.fields),
+                        None => fold.add_write(header.seq, key, edit.fields, &schema.nesting),
                     }
                 }
             }
-            let changes = ids
-                .iter()
-                .zip(&reverts)
-                .filter_map(|(id, revert)| Some((id.clone(), revert.change()?.cloned())));
-            let documents: Vec<_> = changes.collect();
-            if self.request.dry_run || documents.is_empty() {
-                report.commits.add_planned(&documents);
-            } else {
-                let replacement = Replacement {
-                    schema: Arc::clone(&schema),
-                    documents,
-                    author: self.request.author.clone(),
+            if view.schema != schema || replay.conversions != survey.conversions {
+                return Ok(false);
+            }
+            let planned = Commits::planned(folds.iter().filter_map(|fold| fold.revert.change()));
+            let (replacement, mut seq) = (self.replacement(&schema, ids, &folds)?, None);
+            if writes && !replacement.documents.is_empty() {
+                let Some(outcome) = write::replace(namespace, &view, replacement).await? else {
+                    view = namespace.live_view().await?;
+                    continue;
                 };
-                match write::replace(namespace, &view, replacement).await? {
-                    Some(outcome) => report.commits.add(&outcome),
-                    None => {
-                        view = namespace.live_view().await?;
-                        match view.schema == schema {
-                            true => continue,
-                            false => break,
-                        }
-                    }
-                }
+                seq = Some(outcome.seq);
             }
-            report.rows_with_later_writes += reverts
-                .iter()
-                .filter(|revert| revert.has_later_writes())
-                .count() as u64;
-            return Ok(());
+            report.commits.add(planned, seq);
+            for fold in &folds {
+                report.rows_matched += u64::from(fold.is_matched);
+                report.rows_with_later_writes += u64::from(fold.revert.has_later_writes());
+            }
+            return Ok(true);
         }
         Err(maintain::unsettled(namespace))
     }
+
+    /// The selection of an earlier undo. If the log has lost some of its writes, it counts as an ordinary write instead.
+    fn undo_in<'s>(&self, step: &'s Step) -> Option<&'s Arc<Selection>> {
+        step.undo()
+            .filter(|selection| selection.since >= self.survey.start.seq)
+    }
+
+    /// The earlier undos of each of the ascending `ids`, oldest first.
+    async fn past_undos(&self, ids: &[DocId]) -> Result<Vec<Vec<PastUndo>>> {
+        let mut undos = vec![Vec::new(); ids.len()];
+        if self.survey.undo_starts.is_empty() {
+            return Ok(undos);
+        }
+        let mut replay = Replay::after(self.namespace, &self.survey.start).await?;
+        while let Some((header, step)) = replay.next(self.survey.end).await? {
+            check_running(&self.namespace.shared)?;
+            let (Step::Write(write), Some(selection)) = (&step, self.undo_in(&step)) else {
+                continue;
+            };
+            for (id, _, key) in write.edits() {
+                if let Ok(at) = ids.binary_search(&id) {
+                    undos[at].push(PastUndo {
+                        seq: header.seq,
+                        key: key.cloned(),
+                        selection: Arc::clone(selection),
+                    });
+                }
+            }
+        }
+        Ok(undos)
+    }
+
+    fn replacement(
+        &self,
+        schema: &Arc<NamespaceSchema>,
+        ids: &[DocId],
+        folds: &[Fold],
+    ) -> Result<Replacement> {
+        let is_recorded = self.namespace.shared.options.names_authors();
+        let mut documents = Vec::new();
+        for (id, fold) in ids.iter().zip(folds) {
+            let unchanged = (is_recorded && fold.has_effect).then(|| fold.revert.actual());
+            if let Some(version) = fold.revert.change().or(unchanged) {
+                version.map_or(Ok(()), |fields| check_types(schema, id, fields))?;
+                documents.push((id.clone(), version.cloned()));
+            }
+        }
+        Ok(Replacement {
+            schema: Arc::clone(schema),
+            documents,
+            author: self.request.author.clone(),
+            undo: is_recorded.then(|| Selection::clone(&self.selection)),
+        })
+    }
 }
 
-fn note(documents: &mut BTreeMap<DocId, u64>, id: DocId, bytes: u64) -> Result<()> {
-    let largest = documents.entry(id).or_default();
-    *largest = bytes.max(*largest);
-    match documents.len() <= DOCUMENTS_MAX {
-        true => Ok(()),
-        false => Err(Error::new(
-            ErrorKind::TooLarge,
-            Code::TooLarge,
-            format!(
-                "an undo touches at most {DOCUMENTS_MAX} documents: narrow it with `since` and `until`, or restore a snapshot"
-            ),
-        )),
+/// Checks that the values of a document from before a conversion all fit their new types.
+fn check_types(schema: &NamespaceSchema, id: &DocId, fields: &Fields) -> Result<()> {
+    for (name, value) in fields {
+        if let Some(attribute) = schema.get(name)
+            && convert::is_unconverted(attribute.kind, value)
+        {
+            return Err(Error::invalid(format!(
+                "cannot undo: document `{id}`: attribute `{name}`: expected {}, found an earlier value that does not convert \
+                 to it: undo only later writes, or restore a snapshot",
+                attribute.kind
+            )));
+        }
     }
+    Ok(())
 }

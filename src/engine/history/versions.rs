@@ -3,14 +3,14 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use super::reader::{Conversion, PastReader};
 use super::replay::{self, Replay, Step, is_too_early};
 use crate::error::Result;
 use crate::maintain;
 use crate::namespace::{Namespace, View};
 use crate::query::request::Point;
-use crate::read::Documents;
 use crate::rows::fields::fields_bytes;
-use crate::rows::{FieldReader, Fields, raw};
+use crate::rows::{Fields, raw};
 use crate::types::document::RawValue;
 use crate::types::nesting::Containers;
 use crate::types::{DocId, Timestamp, WalSeq};
@@ -82,22 +82,34 @@ async fn read(
     newest: &View,
     limit: usize,
 ) -> Result<Versions> {
+    let (found, conversions) = read_with(namespace, id, start, newest, limit, &[]).await?;
+    if conversions.is_empty() {
+        return Ok(found);
+    }
+    // Only now is it known under which numbers the older rows hold their values.
+    let (found, _) = read_with(namespace, id, start, newest, limit, &conversions).await?;
+    Ok(found)
+}
+
+/// Reads the versions, given the conversions after `start`. Also returns those that it found.
+async fn read_with(
+    namespace: &Arc<Namespace>,
+    id: &DocId,
+    start: &Arc<View>,
+    newest: &View,
+    limit: usize,
+    conversions: &[Conversion],
+) -> Result<(Versions, Vec<Conversion>)> {
     let ids = std::slice::from_ref(id);
-    let first = Documents::all(namespace, Arc::clone(start))
-        .await?
-        .with_schema(&newest.schema);
+    let reader = PastReader::new(&newest.schema, conversions);
     let mut found = Versions {
         id: id.clone(),
         since: start.seq,
-        before: first.get(ids).await?.pop().flatten(),
+        before: reader.in_view(namespace, start, ids).await?.pop().flatten(),
         versions: VecDeque::new(),
         nesting: newest.schema.nesting.clone(),
     };
-    let (mut replay, reader, mut last_load) = (
-        Replay::after(namespace, start).await?,
-        FieldReader::new(&newest.schema),
-        None,
-    );
+    let (mut replay, mut last_load) = (Replay::after(namespace, start).await?, None);
     while let Some((header, step)) = replay.next(newest.seq).await? {
         match &step {
             Step::Load(_) => last_load = Some(header.seq),
@@ -111,22 +123,31 @@ async fn read(
             }
             Step::Write(..) => {}
         }
-        for (_, key, fields) in step.versions(namespace, ids, &reader).await? {
+        for edit in step.versions(namespace, ids, &reader).await? {
+            // An undo also writes the documents whose values it leaves.
+            if step.undo().is_some() && edit.fields.as_ref() == found.newest() {
+                continue;
+            }
             found.push(
                 Version {
                     seq: header.seq,
                     written_at: header.written_at,
-                    key,
-                    fields,
+                    key: edit.key,
+                    fields: edit.fields,
                 },
                 limit,
             );
         }
     }
-    Ok(found)
+    Ok((found, replay.conversions))
 }
 
 impl Versions {
+    fn newest(&self) -> Option<&Fields> {
+        let last = self.versions.back().map(|version| &version.fields);
+        last.unwrap_or(&self.before).as_ref()
+    }
+
     fn push(&mut self, version: Version, limit: usize) {
         self.versions.push_back(version);
         let bytes = |versions: &VecDeque<Version>| {

@@ -1,9 +1,55 @@
-//! Attributes the changes of a group to the API keys that wrote them. Pure.
+//! Attributes the changes of an entry to the API keys that wrote them, and to the undo that they carry out. Pure.
 
 use std::sync::Arc;
 
 use super::stage::NewestVersion;
 use crate::lsm::entry::Author;
+use crate::types::WalSeq;
+
+/// The first word of the author that marks an undo.
+const UNDO: &str = "$undo";
+
+/// The writes that an undo takes back.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Selection {
+    /// The last position before them.
+    pub(crate) since: WalSeq,
+    /// The position of the last one.
+    pub(crate) until: WalSeq,
+    /// Their API key; `None` for all.
+    pub(crate) key: Option<Arc<str>>,
+}
+
+impl Selection {
+    /// Whether it includes the write of `key` at `seq`.
+    pub(crate) fn contains(&self, seq: WalSeq, key: Option<&Arc<str>>) -> bool {
+        self.since < seq && seq <= self.until && (self.key.is_none() || self.key.as_ref() == key)
+    }
+
+    /// The mark in an undo's entry: an author of nothing, which changes no row's author for readers that do not know it.
+    fn mark(&self) -> Author {
+        let key = self.key.iter().map(|key| format!(" {key}"));
+        let key: String = key.collect();
+        Author {
+            key: format!("{UNDO} {} {}{key}", self.since.0, self.until.0).into(),
+            rows: 0,
+            deletes: 0,
+        }
+    }
+
+    /// Parses a mark; `None` for any other author.
+    pub(crate) fn of_mark(author: &Author) -> Option<Self> {
+        let mut words = author.key.splitn(4, ' ');
+        if author.rows > 0 || author.deletes > 0 || words.next() != Some(UNDO) {
+            return None;
+        }
+        Some(Self {
+            since: WalSeq(words.next()?.parse().ok()?),
+            until: WalSeq(words.next()?.parse().ok()?),
+            key: words.next().map(Arc::from),
+        })
+    }
+}
 
 /// The API keys of a group's requests. Consecutive requests with the same key share an author.
 #[derive(Debug, Default)]
@@ -70,14 +116,16 @@ impl Authors {
         }
     }
 
-    /// Lists the authors that changed something, for the log entry; empty if no request had a key.
-    pub(super) fn of_entry(self) -> Vec<Author> {
-        if self.all.iter().all(|author| author.key.is_empty()) {
+    /// Lists the authors that changed something, for the log entry; empty if no request had a key and it is no `undo`.
+    pub(super) fn of_entry(self, undo: Option<&Selection>) -> Vec<Author> {
+        let is_needed = undo.is_some();
+        if !is_needed && self.all.iter().all(|author| author.key.is_empty()) {
             return Vec::new();
         }
         let authors = self.all.into_iter();
         authors
             .filter(|author| author.rows + author.deletes > 0)
+            .chain(undo.map(Selection::mark))
             .collect()
     }
 }

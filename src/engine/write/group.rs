@@ -245,6 +245,9 @@ impl<'a> Draft<'a> {
     ) -> Result<Option<WriteOutcome>> {
         if bound.schema_changed {
             check_level(&bound.schema, self.gathered.format_level)?;
+            if self.reuses_a_dropped_name(&bound.schema) {
+                return Ok(None);
+            }
         }
         let matched = self.gathered.matched.as_ref().filter(|_| position == 0);
         let changes = Stage::new(self, &bound, batch).run(position, matched)?;
@@ -273,6 +276,12 @@ impl<'a> Draft<'a> {
             self.schema = Arc::new(bound.schema);
         }
         Ok(Some(outcome))
+    }
+
+    /// Whether a schema has a name that this group has dropped. In one entry, the two would look like a change of type.
+    fn reuses_a_dropped_name(&self, schema: &NamespaceSchema) -> bool {
+        let mut names = self.state.schema.attributes.keys();
+        names.any(|name| self.schema.get(name).is_none() && schema.get(name).is_some())
     }
 
     /// Whether the latest request changes a document that another API key has changed in this group. An entry holds one version
@@ -383,7 +392,7 @@ impl<'a> Draft<'a> {
             batch,
             keyed: self.keyed.into_iter().map(|(_, keyed)| keyed).collect(),
             schema: grown.then_some(self.schema),
-            authors: self.authors.of_entry(),
+            authors: self.authors.of_entry(None),
         });
         let body = Body::encode(&entry, &effects)?;
         Ok(Commit {

@@ -38,6 +38,7 @@ use crate::types::WalSeq;
 use crate::types::document::WriteOutcome;
 use crate::types::settings::SettingsChange;
 
+pub(crate) use self::authors::Selection;
 pub(crate) use self::bulk::{Batch, Run, commit_run, draft_segment};
 pub(crate) use self::group::check_level;
 pub(crate) use self::operations::fold;

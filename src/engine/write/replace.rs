@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 
-use super::authors::Authors;
+use arrow_array::RecordBatch;
+
+use super::authors::{Authors, Selection};
 use super::group::check_level;
 use super::pressure::apply_backpressure;
 use super::quota::{Allowance, Growth};
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::format::Effects;
 use crate::format::wal::Body;
 use crate::lsm::Entry;
@@ -26,6 +28,8 @@ pub(crate) struct Replacement {
     pub(crate) documents: Vec<(DocId, Option<Fields>)>,
     /// The name of the API key that asked for it.
     pub(crate) author: Option<Arc<str>>,
+    /// The writes that it takes back, if it is an undo and the log can record that.
+    pub(crate) undo: Option<Selection>,
 }
 
 /// Commits a replacement that was computed from `read`. Returns `None` if it has to be computed again.
@@ -122,6 +126,7 @@ fn encode(
         schema,
         documents,
         author,
+        undo,
     } = replacement;
     let upserts: Vec<(&DocId, &Fields)> = documents
         .iter()
@@ -141,6 +146,7 @@ fn encode(
             .map(|first| rows::id_array(first.kind(), &deletes))
             .transpose()?,
     };
+    effects.upserts.iter().try_for_each(check_sizes)?;
     let mut authors = Authors::default();
     authors.add(author.as_ref());
     authors.count_rows(0, upserts.len());
@@ -149,8 +155,21 @@ fn encode(
         batch,
         keyed: Vec::new(),
         schema: is_new_schema.then(|| Arc::clone(schema)),
-        authors: authors.of_entry(),
+        authors: authors.of_entry(undo.as_ref()),
     });
     let body = Body::encode(&entry, &effects)?;
     Ok((entry, effects, body))
+}
+
+/// Checks documents that combine the values of several versions against the limit of a write.
+fn check_sizes(documents: &RecordBatch) -> Result<()> {
+    let mut sizes = (0..documents.num_rows()).map(|row| (row, rows::row_bytes(documents, row)));
+    match sizes.find(|(_, bytes)| *bytes > limits::DOCUMENT_BYTES_MAX as u64) {
+        None => Ok(()),
+        Some((row, bytes)) => Err(Error::invalid(format!(
+            "document `{}`: a document has at most {} bytes, found {bytes} with the values that it keeps: shorten it first",
+            rows::id_at(rows::id_column(documents), row),
+            limits::DOCUMENT_BYTES_MAX
+        ))),
+    }
 }

@@ -339,6 +339,8 @@ pub(in crate::http) struct UndoReply {
     commits: CommitsView,
     /// The sequence number after which writes were considered.
     since_seq: u64,
+    /// Whether the request had no `since` and the log no longer has the writes before `since_seq`, which therefore stand.
+    log_truncated: bool,
     /// The sequence number up to which writes were considered.
     until_seq: u64,
     /// Documents that the selected writes touched.
@@ -352,6 +354,7 @@ impl UndoReply {
         Self {
             commits: CommitsView::new(report.seq.0, &report.commits, duration_ms),
             since_seq: report.since.0,
+            log_truncated: report.is_log_truncated,
             until_seq: report.until.0,
             rows_matched: report.rows_matched,
             rows_with_later_writes: report.rows_with_later_writes,

@@ -1,0 +1,99 @@
+//! Folds the versions of one document into the one that an undo leaves. Pure.
+//!
+//! An earlier undo is no write of its own: it keeps the writes that it selected out of the fold, until it is selected itself.
+
+use std::sync::Arc;
+
+use super::replay::Key;
+use crate::rows::Fields;
+use crate::rows::three_way::Revert;
+use crate::types::WalSeq;
+use crate::types::nesting::Containers;
+use crate::write::Selection;
+
+/// A commit of an earlier undo.
+#[derive(Debug, Clone)]
+pub(super) struct PastUndo {
+    pub(super) seq: WalSeq,
+    pub(super) key: Key,
+    pub(super) selection: Arc<Selection>,
+}
+
+/// A document in an undo.
+#[derive(Debug)]
+pub(super) struct Fold {
+    pub(super) revert: Revert,
+    selection: Arc<Selection>,
+    /// The selections that are in effect without this undo.
+    before: Vec<Arc<Selection>>,
+    /// The selections that are in effect with it.
+    after: Vec<Arc<Selection>>,
+    /// Whether a selected write touched the document.
+    pub(super) is_matched: bool,
+    /// Whether the undo takes back or brings back a write. Later undos must learn that even if no value changes.
+    pub(super) has_effect: bool,
+}
+
+impl Fold {
+    /// Begins with the version before all writes, and the undos that wrote the document since, oldest first.
+    pub(super) fn new(
+        first: Option<Fields>,
+        selection: &Arc<Selection>,
+        undos: &[PastUndo],
+    ) -> Self {
+        Self {
+            revert: Revert::new(first),
+            selection: Arc::clone(selection),
+            before: in_effect(undos, Vec::new()),
+            after: in_effect(undos, vec![Arc::clone(selection)]),
+            is_matched: false,
+            has_effect: false,
+        }
+    }
+
+    /// Adds the version of a write.
+    pub(super) fn add_write(
+        &mut self,
+        seq: WalSeq,
+        key: Option<&Arc<str>>,
+        version: Option<Fields>,
+        nesting: &Containers,
+    ) {
+        let is_undone = selects(&self.after, seq, key);
+        self.has_effect |= is_undone != selects(&self.before, seq, key);
+        if is_undone {
+            self.leave_out(seq, key, version);
+        } else {
+            self.revert.keep(version, nesting);
+        }
+    }
+
+    /// Adds a version that takes no part in the result, such as that of an earlier undo.
+    pub(super) fn leave_out(
+        &mut self,
+        seq: WalSeq,
+        key: Option<&Arc<str>>,
+        version: Option<Fields>,
+    ) {
+        if self.selection.contains(seq, key) {
+            self.is_matched = true;
+            self.revert.undo(version);
+        } else {
+            self.revert.skip(version);
+        }
+    }
+}
+
+fn selects(selections: &[Arc<Selection>], seq: WalSeq, key: Option<&Arc<str>>) -> bool {
+    selections.iter().any(|one| one.contains(seq, key))
+}
+
+/// Adds to `later` the selections of those undos that no later one takes back.
+fn in_effect(undos: &[PastUndo], mut later: Vec<Arc<Selection>>) -> Vec<Arc<Selection>> {
+    for undo in undos.iter().rev() {
+        if !selects(&later, undo.seq, undo.key.as_ref()) {
+            later.push(Arc::clone(&undo.selection));
+        }
+    }
+    later
+}

@@ -1,0 +1,106 @@
+//! Reads the rows of earlier states under a later schema.
+
+use std::sync::Arc;
+
+use arrow_array::RecordBatch;
+
+use crate::error::Result;
+use crate::lsm::Segment;
+use crate::namespace::{Namespace, View};
+use crate::read::{self, Documents};
+use crate::rows::{FieldReader, Fields, convert};
+use crate::types::{AttrId, AttributeSchema, DocId, NamespaceSchema};
+
+/// A change of type that kept the values of an attribute under a new number.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Conversion {
+    name: Arc<str>,
+    from: AttributeSchema,
+    to: AttrId,
+}
+
+impl Conversion {
+    /// The conversions of the entry that replaced one schema with the other.
+    pub(super) fn between(old: &NamespaceSchema, new: &NamespaceSchema) -> Vec<Self> {
+        let conversion = |(name, from): (&String, &AttributeSchema)| {
+            let to = new.get(name)?;
+            convert::is_conversion(from.kind, to.kind).then(|| Self {
+                name: name.as_str().into(),
+                from: from.clone(),
+                to: to.id,
+            })
+        };
+        old.attributes.iter().filter_map(conversion).collect()
+    }
+}
+
+/// A reader that finds each attribute under its earlier numbers too.
+#[derive(Debug)]
+pub(super) struct PastReader {
+    schema: Arc<NamespaceSchema>,
+    /// The schema and the converted attributes, under aliases that no attribute can have.
+    stored: NamespaceSchema,
+    /// The alias and the name of each converted attribute.
+    aliases: Vec<(String, Arc<str>)>,
+    reader: FieldReader,
+}
+
+impl PastReader {
+    /// Creates a reader for `schema` and the conversions that led to it, oldest first.
+    pub(super) fn new(schema: &Arc<NamespaceSchema>, conversions: &[Conversion]) -> Self {
+        let (mut stored, mut aliases) = (NamespaceSchema::clone(schema), Vec::new());
+        for Conversion { name, from, to } in conversions.iter().rev() {
+            if stored.by_id(*to).is_some() {
+                let alias = format!("${}", from.id.0);
+                stored.attributes.insert(alias.clone(), from.clone());
+                aliases.push((alias, Arc::clone(name)));
+            }
+        }
+        Self {
+            schema: Arc::clone(schema),
+            reader: FieldReader::new(&stored),
+            stored,
+            aliases,
+        }
+    }
+
+    /// Reads a row of the log.
+    pub(super) fn row(&self, batch: &RecordBatch, row: usize) -> Fields {
+        self.converted(self.reader.read(batch, row))
+    }
+
+    /// Looks up the ascending `ids` in a view, hidden documents included. Errors: from the readers.
+    pub(super) async fn in_view(
+        &self,
+        namespace: &Namespace,
+        view: &Arc<View>,
+        ids: &[DocId],
+    ) -> Result<Vec<Option<Fields>>> {
+        let documents = Documents::all(namespace, Arc::clone(view)).await?;
+        let found = documents.with_schema(&self.stored).get(ids).await?;
+        let converted = |fields: Option<Fields>| fields.map(|fields| self.converted(fields));
+        Ok(found.into_iter().map(converted).collect())
+    }
+
+    /// Looks up the ascending `ids` in a segment, as `read::documents_in` does.
+    pub(super) async fn in_segment(
+        &self,
+        namespace: &Namespace,
+        segment: &Segment,
+        ids: &[DocId],
+    ) -> Result<Vec<(usize, Fields)>> {
+        let found = read::documents_in(namespace, segment, ids, &self.reader).await?;
+        let converted = |(at, fields)| (at, self.converted(fields));
+        Ok(found.into_iter().map(converted).collect())
+    }
+
+    fn converted(&self, mut fields: Fields) -> Fields {
+        for (alias, name) in &self.aliases {
+            if let Some(value) = fields.remove(alias.as_str()) {
+                fields.entry(Arc::clone(name)).or_insert(value);
+            }
+        }
+        convert::convert(&self.schema, &mut fields);
+        fields
+    }
+}

@@ -1,0 +1,152 @@
+//! The first pass of an undo over the log: its documents, and all that reading their versions depends on.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use futures::stream::TryStreamExt;
+
+use super::check_running;
+use super::reader::Conversion;
+use super::replay::{Replay, Step, is_too_early};
+use crate::error::{Code, Error, ErrorKind, Result};
+use crate::lsm::Segment;
+use crate::namespace::{Namespace, View};
+use crate::query::request::Point;
+use crate::rows;
+use crate::types::{DocId, WalSeq};
+use crate::write::Selection;
+
+/// Documents that one undo may touch: their ids are held in memory.
+const DOCUMENTS_MAX: usize = 1_000_000;
+
+/// The findings between two positions.
+#[derive(Debug)]
+pub(super) struct Survey {
+    pub(super) start: Arc<View>,
+    pub(super) end: WalSeq,
+    /// The documents of the selected writes, each with the size of its largest version among them.
+    pub(super) documents: BTreeMap<DocId, u64>,
+    /// The first of the selected writes.
+    pub(super) first: Option<WalSeq>,
+    /// The API key of each bulk load that has one.
+    pub(super) load_keys: BTreeMap<WalSeq, Arc<str>>,
+    /// The `since` of each earlier undo.
+    pub(super) undo_starts: BTreeSet<WalSeq>,
+    pub(super) conversions: Vec<Conversion>,
+}
+
+impl Survey {
+    /// Reads the log after `start`. If it has undos of earlier writes, starts before those, as far back as `reach` and the log
+    /// allow. Errors: as `Replay::next`; `TooLarge`.
+    pub(super) async fn of(
+        namespace: &Arc<Namespace>,
+        selection: &Selection,
+        start: &Arc<View>,
+        mut reach: WalSeq,
+    ) -> Result<Self> {
+        let newest = namespace.live_view().await?;
+        let mut survey = Self::read(namespace, selection, Arc::clone(start), newest.seq).await?;
+        while let Some(since) = survey.undo_starts.range(reach..).next().copied()
+            && since < survey.start.seq
+            && !survey.documents.is_empty()
+        {
+            let earlier = async {
+                let point = Point::from(since);
+                let start = namespace.view_of(&point, Arc::clone(&newest)).await?;
+                Self::read(namespace, selection, start, newest.seq).await
+            };
+            match earlier.await {
+                Ok(earlier) => survey = earlier,
+                Err(error) if is_too_early(&error) => reach = since.next(),
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(survey)
+    }
+
+    async fn read(
+        namespace: &Arc<Namespace>,
+        selection: &Selection,
+        start: Arc<View>,
+        end: WalSeq,
+    ) -> Result<Self> {
+        let (mut replay, mut last_load) = (Replay::after(namespace, &start).await?, None);
+        let mut survey = Self {
+            start,
+            end,
+            documents: BTreeMap::new(),
+            first: None,
+            load_keys: BTreeMap::new(),
+            undo_starts: BTreeSet::new(),
+            conversions: Vec::new(),
+        };
+        while let Some((header, step)) = replay.next(end).await? {
+            check_running(&namespace.shared)?;
+            let seq = header.seq;
+            match step {
+                Step::Write(write) => {
+                    let since = write.undo.as_ref().map(|undo| undo.since);
+                    survey.undo_starts.extend(since);
+                    for (id, row, key) in write.edits() {
+                        if selection.contains(seq, key) {
+                            let row = write.effects.upserts.as_ref().zip(row);
+                            let bytes = row.map_or(0, |(batch, row)| rows::row_bytes(batch, row));
+                            survey.note(seq, id, bytes)?;
+                        }
+                    }
+                }
+                Step::Load(segments) => {
+                    if selection.contains(seq, None) {
+                        survey.note_load(namespace, seq, &segments).await?;
+                    }
+                    last_load = Some((seq, segments));
+                }
+                Step::Receipt(key) => {
+                    if let Some((seq, segments)) = last_load.take() {
+                        if selection.key.is_some() && selection.contains(seq, Some(&key)) {
+                            survey.note_load(namespace, seq, &segments).await?;
+                        }
+                        survey.load_keys.insert(seq, key);
+                    }
+                }
+            }
+        }
+        survey.conversions = replay.conversions;
+        Ok(survey)
+    }
+
+    async fn note_load(
+        &mut self,
+        namespace: &Namespace,
+        seq: WalSeq,
+        segments: &[Segment],
+    ) -> Result<()> {
+        for segment in segments {
+            let bytes = segment.logical_bytes / segment.rows.max(1);
+            let reader = namespace.shared.reader(&Arc::new(segment.clone()));
+            let mut columns = reader.id_columns().await?;
+            while let Some(ids) = columns.try_next().await? {
+                for id in rows::ids_of(&ids) {
+                    self.note(seq, id, bytes)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn note(&mut self, seq: WalSeq, id: DocId, bytes: u64) -> Result<()> {
+        self.first = Some(self.first.map_or(seq, |first| first.min(seq)));
+        let largest = self.documents.entry(id).or_default();
+        *largest = bytes.max(*largest);
+        if self.documents.len() <= DOCUMENTS_MAX {
+            return Ok(());
+        }
+        Err(Error::new(
+            ErrorKind::TooLarge,
+            Code::TooLarge,
+            format!(
+                "an undo touches at most {DOCUMENTS_MAX} documents: narrow it with `since` and `until`, or restore a snapshot"
+            ),
+        ))
+    }
+}
