@@ -5,6 +5,29 @@ use serde_json::{Value, json};
 use super::branches::compact;
 use super::rig::{Rig, assert_includes, forgetful};
 
+mod drops;
+mod schemas;
+
+/// Writes to `t`, and branches it as `b`.
+async fn branched(rig: &Rig, first: Value) {
+    rig.write(first).await;
+    rig.write_to("b", json!({"branch_from_namespace": "t"}))
+        .await;
+}
+
+async fn merge(rig: &Rig, rule: &str) -> Value {
+    rig.ok("POST", "merge", json!({"from": "b", "on_conflict": rule}))
+        .await
+}
+
+fn upsert(rows: Value) -> Value {
+    json!({"upsert_rows": rows})
+}
+
+fn patch(rows: Value) -> Value {
+    json!({"patch_rows": rows})
+}
+
 fn rows(pairs: &[(u64, &str)]) -> Value {
     pairs
         .iter()

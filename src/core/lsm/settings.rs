@@ -15,6 +15,10 @@ const MAX_SEGMENTS: &str = "compaction.max_segments";
 const DEAD_ROWS: &str = "compaction.dead_rows";
 const DEAD_PERCENT: &str = "compaction.dead_percent";
 const PURGE_SOFT_DELETED: &str = "compaction.purge_soft_deleted";
+/// The prefix of the keys that merges of a branch keep. They are no settings.
+const OF_BRANCHES: &str = "merge.";
+/// The prefix of the key, in a branch, of a merge base's [`Lineage`](crate::rows::lineage::Lineage). Its position follows.
+pub const MERGE_LINEAGE: &str = "merge.lineage.";
 /// The value of an enabled flag.
 const ON: &str = "true";
 
@@ -37,7 +41,7 @@ pub fn of_config(config: &BTreeMap<String, String>) -> Settings {
 /// The settings that a branch, copy or backup inherits: all but the pinning, which costs servers memory.
 pub fn inherited(config: &BTreeMap<String, String>) -> BTreeMap<String, String> {
     let mut inherited = config.clone();
-    inherited.remove(PINNING);
+    inherited.retain(|key, _| key != PINNING && !key.starts_with(OF_BRANCHES));
     inherited
 }
 

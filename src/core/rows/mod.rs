@@ -19,6 +19,7 @@ pub mod fields;
 mod hidden;
 pub mod ids;
 pub mod layout;
+pub mod lineage;
 pub mod overlay;
 pub mod raw;
 pub mod size;

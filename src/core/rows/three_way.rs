@@ -2,8 +2,8 @@
 
 use super::fields::Fields;
 use crate::error::{Error, Result};
-use crate::types::nesting::{Container, Containers};
-use crate::types::{AttributeSchema, AttributeType, NamespaceSchema, system};
+use crate::types::nesting::{Container, Containers, is_below};
+use crate::types::{AttributeSchema, AttributeType, DocId, NamespaceSchema, Value, limits, system};
 
 /// The effect of a branch's version of a document on the source.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -64,7 +64,12 @@ pub fn merge_schemas(
                         ..shared.clone()
                     } == *own
                 });
-                let options = if is_untouched { attribute } else { own };
+                let becomes_objects = is_list(theirs, name) && !is_list(ours, name);
+                let options = if is_untouched || becomes_objects {
+                    attribute
+                } else {
+                    own
+                };
                 merged.attributes.insert(
                     name.clone(),
                     AttributeSchema {
@@ -76,17 +81,41 @@ pub fn merge_schemas(
             }
         }
     }
-    for (path, container) in theirs
-        .nesting
-        .0
-        .iter()
-        .filter(|(path, _)| base.nesting.get(path).is_none())
-    {
-        let is_taken = ours
-            .nesting
-            .get(path)
-            .map_or(ours.get(path).is_some(), |own| own != *container);
-        if is_taken {
+    merged.metric = merged.metric.filter(|_| !merged.vectors().is_empty());
+    merge_containers(&mut merged, base, ours, theirs)?;
+    check_lists(&merged, ours, theirs)?;
+    Ok(merged)
+}
+
+/// Adds the containers that are new in the branch, or that hold an attribute which the merge adds.
+fn merge_containers(
+    merged: &mut NamespaceSchema,
+    base: &NamespaceSchema,
+    ours: &NamespaceSchema,
+    theirs: &NamespaceSchema,
+) -> Result<()> {
+    let added: Vec<&String> = theirs
+        .attributes
+        .keys()
+        .filter(|name| ours.get(name).is_none() && merged.get(name).is_some())
+        .collect();
+    for (path, container) in &theirs.nesting.0 {
+        let holds_added = added
+            .iter()
+            .any(|name| *name == path || is_below(name, path));
+        if base.nesting.get(path) == Some(*container) && !holds_added {
+            continue;
+        }
+        // A list that was always empty can become one of objects, and so can one that was declared for them.
+        let is_open = |own: &AttributeSchema| {
+            let was_shared = base.get(path).is_some_and(|shared| shared.kind == own.kind);
+            *container == Container::List && (own.kind == AttributeType::ArrayUnknown || was_shared)
+        };
+        let fits = match ours.nesting.get(path) {
+            Some(own) => own == *container,
+            None => ours.get(path).is_none_or(is_open),
+        };
+        if !fits {
             return Err(mismatch(
                 &format!("attribute `{path}`"),
                 "another type",
@@ -95,7 +124,95 @@ pub fn merge_schemas(
         }
         merged.nesting.0.insert(path.clone(), *container);
     }
-    Ok(merged)
+    if merged.nesting.0.len() > limits::ATTRIBUTES_MAX {
+        return Err(Error::invalid(format!(
+            "cannot merge: expected at most {} objects and lists of objects, found {}: drop some first",
+            limits::ATTRIBUTES_MAX,
+            merged.nesting.0.len()
+        )));
+    }
+    Ok(())
+}
+
+/// Checks that no side has plain values where the other has a list of objects: they would be read as parts of it.
+fn check_lists(
+    merged: &NamespaceSchema,
+    ours: &NamespaceSchema,
+    theirs: &NamespaceSchema,
+) -> Result<()> {
+    let role = |schema: &NamespaceSchema, name: &str| match schema.nesting.source_list(name) {
+        Some(list) => format!("part of the list of objects `{list}`"),
+        None if is_list(schema, name) => "a list of objects".to_owned(),
+        None => "a plain attribute".to_owned(),
+    };
+    for name in merged.attributes.keys() {
+        let has_values = |schema: &NamespaceSchema| {
+            schema
+                .get(name)
+                .is_some_and(|one| one.kind != AttributeType::ArrayUnknown)
+        };
+        let is_moved = merged.nesting.source_list(name) != ours.nesting.source_list(name);
+        let what = || format!("attribute `{name}`");
+        if has_values(ours) && is_moved {
+            return Err(mismatch(&what(), role(ours, name), role(merged, name)));
+        }
+        if has_values(theirs) && role(merged, name) != role(theirs, name) {
+            return Err(mismatch(&what(), role(merged, name), role(theirs, name)));
+        }
+    }
+    Ok(())
+}
+
+fn is_list(schema: &NamespaceSchema, name: &str) -> bool {
+    schema.nesting.get(name) == Some(Container::List)
+}
+
+/// Checks a document of the branch, whose schema is `theirs`, as a write that replaces the source's version would be.
+///
+/// Errors: `InvalidRequest` naming the document and the attribute.
+pub fn check_document(
+    merged: &NamespaceSchema,
+    theirs: &NamespaceSchema,
+    id: &DocId,
+    fields: &Fields,
+    ours: Option<&Fields>,
+) -> Result<()> {
+    for (name, attribute) in &merged.attributes {
+        let value = fields.get(name.as_str());
+        let is_stricter =
+            attribute.filterable && theirs.get(name).is_some_and(|own| !own.filterable);
+        let problem = match value {
+            None if attribute.kind.is_vector() => format!(
+                "expected {}, found nothing: give the document its vector in the branch",
+                attribute.kind
+            ),
+            Some(value)
+                if is_stricter && longest_text(value) > limits::FILTERABLE_VALUE_BYTES_MAX =>
+            {
+                format!(
+                    "a filterable value has at most {} bytes, found {}: set \"filterable\": false in the namespace",
+                    limits::FILTERABLE_VALUE_BYTES_MAX,
+                    longest_text(value)
+                )
+            }
+            _ => continue,
+        };
+        // A patch may leave what is older than the rule.
+        if ours.is_none_or(|ours| ours.get(name.as_str()) != value) {
+            return Err(Error::invalid(format!(
+                "cannot merge: document `{id}`: attribute `{name}`: {problem}"
+            )));
+        }
+    }
+    Ok(())
+}
+
+fn longest_text(value: &Value) -> usize {
+    match value {
+        Value::String(text) => text.len(),
+        Value::Array(items) => items.iter().map(longest_text).max().unwrap_or(0),
+        _ => 0,
+    }
 }
 
 fn add(
@@ -233,7 +350,7 @@ impl Revert {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::{IdKind, ScalarType, Value};
+    use crate::types::{IdKind, ScalarType};
 
     /// Parses `a1 b2` as the attributes a = 1 and b = 2, and `-` as no document.
     fn version(text: &str) -> Option<Fields> {

@@ -14,6 +14,7 @@ mod validator;
 use arrow_array::RecordBatch;
 
 pub use condition::BoundCondition;
+pub(crate) use nested::check_paths;
 pub use schema::{bind_schema, lists_to_cast};
 pub(super) use validator::Validator;
 

@@ -42,7 +42,7 @@ fn container_of(schema: &NamespaceSchema, name: &str, value: &RawValue) -> Optio
 }
 
 /// Checks that no attribute contradicts the containers.
-pub(super) fn check_paths(schema: &NamespaceSchema) -> Result<()> {
+pub(crate) fn check_paths(schema: &NamespaceSchema) -> Result<()> {
     if schema.nesting.is_empty() {
         return Ok(());
     }

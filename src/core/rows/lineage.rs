@@ -1,0 +1,180 @@
+//! The attributes that a branch and its source share, and those that one of them has dropped.
+//!
+//! A drop writes no document, and its name can be used again, so only the numbers of attributes reveal it. The two sides number
+//! new attributes independently: each merge records the source's numbers for the next.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::convert::{convert, is_conversion};
+use super::fields::Fields;
+use crate::error::{Error, Result};
+use crate::types::{AttrId, AttributeSchema, NamespaceSchema, Value, WalSeq, system};
+
+/// The relation between the attributes of a merge base and those of the source.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Lineage {
+    /// The position of the source at which it was recorded.
+    seq: WalSeq,
+    /// The source's numbers of the attributes that the branch has or had.
+    ids: BTreeMap<String, AttrId>,
+    /// Names under which the branch may hold values that the source dropped.
+    dropped_by_source: BTreeSet<String>,
+    /// Names under which the source may hold values that the branch dropped.
+    dropped_by_branch: BTreeSet<String>,
+}
+
+impl Lineage {
+    /// The lineage of a branch that began with `schema`, at position `seq` of its source.
+    pub fn of_fork(schema: &NamespaceSchema, seq: WalSeq) -> Self {
+        Self::default().after_merge(&[schema], schema, seq)
+    }
+
+    /// The lineage of a merge base without a record. Attributes match by name.
+    pub fn by_name(base: &NamespaceSchema, ours: &NamespaceSchema, seq: WalSeq) -> Self {
+        let missing = droppable(base).filter(|name| ours.get(name).is_none());
+        Self {
+            dropped_by_source: missing.cloned().collect(),
+            ..Self::default().after_merge(&[base], ours, seq)
+        }
+    }
+
+    /// Parses a record. Errors: `Corrupted`.
+    pub fn parse(text: &str) -> Result<Self> {
+        serde_json::from_str(text).map_err(|error| {
+            Error::corrupted("the record of the branch's last merge is unreadable")
+                .with_source(error)
+        })
+    }
+
+    /// Encodes the record. Errors: `Internal`.
+    pub fn to_json(&self) -> Result<String> {
+        serde_json::to_string(self).map_err(|error| {
+            Error::internal("cannot encode the record of a merge").with_source(error)
+        })
+    }
+
+    /// Adds the drops since it was recorded. `branch` has the branch's schemas from the base to the merged state, and `reset` is
+    /// the source's last restore, which replaces attributes without dropping them.
+    #[must_use]
+    pub fn with_drops(
+        &self,
+        branch: &[&NamespaceSchema],
+        ours: &NamespaceSchema,
+        reset: WalSeq,
+    ) -> Self {
+        let mut lineage = self.clone();
+        lineage.dropped_by_branch.extend(drops_in(branch));
+        for (name, id) in self.ids.iter().filter(|_| reset <= self.seq) {
+            let shared = branch.first().and_then(|base| base.get(name));
+            let is_kept = ours.get(name).is_some_and(|own| {
+                own.id == *id || shared.is_some_and(|shared| is_conversion(shared.kind, own.kind))
+            });
+            if !is_kept {
+                lineage.dropped_by_source.insert(name.clone());
+                lineage.dropped_by_branch.remove(name);
+            }
+        }
+        lineage
+            .dropped_by_branch
+            .retain(|name| ours.get(name).is_some());
+        lineage
+    }
+
+    /// The record for the next merge, once this one has left the source with the schema `merged` at `seq`.
+    #[must_use]
+    pub fn after_merge(
+        &self,
+        branch: &[&NamespaceSchema],
+        merged: &NamespaceSchema,
+        seq: WalSeq,
+    ) -> Self {
+        let theirs = branch.last().into_iter().flat_map(|head| droppable(head));
+        let ids = theirs
+            .chain(&self.dropped_by_branch)
+            .filter_map(|name| Some((name.clone(), merged.get(name)?.id)));
+        Self {
+            seq,
+            ids: ids.collect(),
+            dropped_by_source: &self.dropped_by_source - &drops_in(branch),
+            dropped_by_branch: self.dropped_by_branch.clone(),
+        }
+    }
+
+    /// Makes the branch's versions of a document, one for each of its schemas, comparable with the source's: dropped values
+    /// neither differ from the source nor reach it.
+    pub fn align(
+        &self,
+        branch: &[&NamespaceSchema],
+        versions: &mut [Option<Fields>],
+        ours: Option<&Fields>,
+    ) {
+        let Some(head) = branch.last() else { return };
+        for fields in versions.iter_mut().flatten() {
+            convert(head, fields);
+        }
+        if self.dropped_by_source.is_empty() && self.dropped_by_branch.is_empty() {
+            return;
+        }
+        let (written, last) = (versions.to_vec(), branch.len() - 1);
+        for name in self.dropped_by_source.union(&self.dropped_by_branch) {
+            // Attributes derived from a list of objects change with it.
+            let unit = head.nesting.source_list(name).unwrap_or(name);
+            let (own, own_unit) = (value(ours, name), value(ours, unit));
+            let at = |number: usize, name: &str| value(written.get(number)?.as_ref(), name);
+            // The value of one version, unless the schema of another has dropped it or reuses its name.
+            let seen_from = |other: usize, number: usize| {
+                at(number, unit).filter(|_| is_same(branch, number, other, unit))
+            };
+            let is_unset = (0..=last).all(|number| seen_from(last, number).is_none());
+            let is_derived_alike = unit != name && at(last, unit) == own_unit;
+            let is_left_out =
+                self.dropped_by_branch.contains(name) && (is_unset || is_derived_alike);
+            for (number, version) in versions.iter_mut().enumerate() {
+                let is_stale = self.dropped_by_source.contains(name)
+                    && at(number, unit) == seen_from(number, 0);
+                if is_left_out {
+                    set(version, name, own);
+                } else if is_stale {
+                    // The source has the base's value only if a merge has brought it since the drop.
+                    set(version, name, own.filter(|_| own_unit == at(0, unit)));
+                }
+            }
+        }
+    }
+}
+
+fn droppable(schema: &NamespaceSchema) -> impl Iterator<Item = &String> {
+    let names = schema.attributes.keys();
+    names.filter(|name| !system::is_attribute(name))
+}
+
+/// The attributes of earlier schemas of a branch that its last one has lost.
+fn drops_in(branch: &[&NamespaceSchema]) -> BTreeSet<String> {
+    let last = branch.len().saturating_sub(1);
+    let lost = branch.iter().enumerate().flat_map(|(number, schema)| {
+        droppable(schema).filter(move |name| !is_same(branch, number, last, name))
+    });
+    lost.cloned().collect()
+}
+
+/// Whether a name means one attribute in two schemas of a branch.
+fn is_same(branch: &[&NamespaceSchema], one: usize, other: usize, name: &str) -> bool {
+    let attribute = |number: usize| -> Option<&AttributeSchema> { branch.get(number)?.get(name) };
+    let both = attribute(one.min(other)).zip(attribute(one.max(other)));
+    both.is_some_and(|(old, new)| old.id == new.id || is_conversion(old.kind, new.kind))
+}
+
+fn value<'a>(fields: Option<&'a Fields>, name: &str) -> Option<&'a Value> {
+    fields?.get(name)
+}
+
+fn set(version: &mut Option<Fields>, name: &str, value: Option<&Value>) {
+    match (version, value) {
+        (Some(fields), Some(value)) => drop(fields.insert(name.into(), value.clone())),
+        (Some(fields), None) => drop(fields.remove(name)),
+        (None, _) => {}
+    }
+}

@@ -1,0 +1,99 @@
+//! Decides what one commit of a merge writes to the source. Pure.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::OnConflict;
+use crate::error::Result;
+use crate::rows::Fields;
+use crate::rows::lineage::Lineage;
+use crate::rows::three_way::{self, Resolution};
+use crate::types::{DocId, NamespaceSchema};
+use crate::write::bind;
+
+/// A document that the branch has changed, in each of the compared states: the base first, the merged state last.
+#[derive(Debug)]
+pub(super) struct Change {
+    pub(super) id: DocId,
+    pub(super) versions: Vec<Option<Fields>>,
+}
+
+/// A commit of a merge.
+#[derive(Debug)]
+pub(super) struct Plan {
+    pub(super) schema: Arc<NamespaceSchema>,
+    /// The documents to write; `None` deletes one.
+    pub(super) documents: Vec<(DocId, Option<Fields>)>,
+    pub(super) conflicts: Vec<DocId>,
+}
+
+/// The inputs of a plan besides its documents.
+#[derive(Debug)]
+pub(super) struct Planner<'a> {
+    /// The schemas of the compared states, at least two.
+    pub(super) branch: &'a [&'a NamespaceSchema],
+    pub(super) ours: &'a NamespaceSchema,
+    pub(super) lineage: &'a Lineage,
+    pub(super) on_conflict: OnConflict,
+}
+
+impl Planner<'_> {
+    /// Compares changes with the source's version of each.
+    ///
+    /// Errors: `InvalidRequest` if the schemas disagree, or a write to the source would refuse a document.
+    pub(super) fn plan(&self, changes: &[Change], ours: Vec<Option<Fields>>) -> Result<Plan> {
+        let (mut taken, mut conflicts) = (Vec::new(), Vec::new());
+        for (change, ours) in changes.iter().zip(ours) {
+            let (resolution, theirs) = self.resolve(change, ours.as_ref());
+            if resolution == Resolution::Conflict {
+                conflicts.push(change.id.clone());
+            }
+            if let (Resolution::Apply, _) | (Resolution::Conflict, OnConflict::Theirs) =
+                (resolution, self.on_conflict)
+            {
+                taken.push((change, ours, theirs));
+            }
+        }
+        let schema = self.schema(taken.iter().filter_map(|(.., theirs)| theirs.as_ref()))?;
+        let mut documents = Vec::with_capacity(taken.len());
+        for (change, ours, theirs) in taken {
+            let check = |fields: &Fields| {
+                three_way::check_document(&schema, self.theirs(), &change.id, fields, ours.as_ref())
+            };
+            theirs.as_ref().map_or(Ok(()), check)?;
+            documents.push((change.id.clone(), theirs));
+        }
+        Ok(Plan {
+            schema: Arc::new(schema),
+            documents,
+            conflicts,
+        })
+    }
+
+    /// Returns the effect of a change, and the version that taking it writes.
+    fn resolve(&self, change: &Change, ours: Option<&Fields>) -> (Resolution, Option<Fields>) {
+        let mut versions = change.versions.clone();
+        self.lineage.align(self.branch, &mut versions, ours);
+        let theirs = versions.pop().flatten();
+        let shared = versions.first().and_then(Option::as_ref);
+        (three_way::resolve(shared, ours, theirs.as_ref()), theirs)
+    }
+
+    /// The source's schema once it has `documents`.
+    fn schema<'d>(&self, documents: impl Iterator<Item = &'d Fields>) -> Result<NamespaceSchema> {
+        let mut shared = self.branch[0].clone();
+        // An attribute that the source has lost is new again if a value arrives, as in a write.
+        let names = documents.flat_map(Fields::keys);
+        let missing: BTreeSet<_> = names.filter(|name| self.ours.get(name).is_none()).collect();
+        for name in missing {
+            shared.attributes.remove(&**name);
+        }
+        let merged = three_way::merge_schemas(&shared, self.ours, self.theirs())?;
+        bind::check_paths(&merged).map_err(|error| error.within("cannot merge"))?;
+        Ok(merged)
+    }
+
+    fn theirs(&self) -> &NamespaceSchema {
+        self.branch[self.branch.len() - 1]
+    }
+}
