@@ -425,6 +425,29 @@ async fn ordinary_writes_take_a_soft_deleted_document_for_missing() {
 }
 
 #[tokio::test]
+async fn delete_by_filter_removes_and_counts_soft_deleted_matches_that_a_patch_by_filter_skips() {
+    for is_flushed in [false, true] {
+        let rig = three().await;
+        for id in [1, 3] {
+            rig.post(&format!("documents/{id}/soft-delete")).await;
+        }
+        if is_flushed {
+            rig.post("flush").await;
+        }
+        let patch = json!({"patch_by_filter": {"filters": ["n", "Gte", 1], "patch": {"m": 1}}});
+        assert_eq!(rig.write(patch).await["rows_affected"], 1);
+        let delete = json!({"delete_by_filter": ["n", "Gte", 2]});
+        assert_eq!(rig.write(delete).await["rows_affected"], 2);
+        let restore = "documents/3/restore";
+        rig.refused("POST", restore, Value::Null, 404, "cannot be restored")
+            .await;
+        rig.post("documents/1/restore").await;
+        assert_eq!(rig.all_ids().await, [1]);
+        assert_eq!(rig.get("documents/1").await["m"], Value::Null);
+    }
+}
+
+#[tokio::test]
 async fn server_at_an_older_format_level_refuses_what_older_servers_would_misread() {
     let rig = Rig::with(|options| options.format_level = 3);
     rig.write(json!({"upsert_rows": [{"id": 1}]})).await;
