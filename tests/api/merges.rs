@@ -6,6 +6,7 @@ use super::branches::compact;
 use super::rig::{Rig, assert_includes, forgetful};
 
 mod drops;
+mod purges;
 mod schemas;
 
 /// Writes to `t`, and branches it as `b`.

@@ -18,6 +18,7 @@ use super::{app_over, request, send};
 
 mod concurrent;
 mod conversions;
+mod purges;
 mod repeated;
 
 /// A server with the keys `ada`, `ben` and `cy`, each its own secret.

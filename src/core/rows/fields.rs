@@ -8,7 +8,8 @@ use arrow_array::RecordBatch;
 use super::build::ColumnBuilder;
 use super::{cell, ids, layout};
 use crate::error::{Error, Result};
-use crate::types::{AttrId, DocId, IdKind, NamespaceSchema, Value};
+use crate::types::system::{DELETED_AT, EXPIRES_AT};
+use crate::types::{AttrId, DocId, IdKind, NamespaceSchema, Timestamp, Value};
 
 /// The attributes of a document as stored, system attributes included; never `Value::Null`.
 pub type Fields = BTreeMap<Arc<str>, Value>;
@@ -44,6 +45,12 @@ impl FieldReader {
             .map(|(name, value)| (Arc::clone(name), value))
             .collect()
     }
+}
+
+/// Whether a document is soft-deleted, or has expired by `now`. A purge may remove it at any moment.
+pub fn is_hidden(fields: &Fields, now: Timestamp) -> bool {
+    let has_expired = matches!(fields.get(EXPIRES_AT), Some(Value::Datetime(time)) if *time <= now);
+    has_expired || fields.contains_key(DELETED_AT)
 }
 
 /// The approximate memory of a document, and an upper bound of its logical size.

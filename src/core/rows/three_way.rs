@@ -1,9 +1,11 @@
 //! Three-way merges of documents and schemas, and reverts that keep later changes. `None` is a missing document.
 
-use super::fields::Fields;
+use super::fields::{Fields, is_hidden};
 use crate::error::{Error, Result};
 use crate::types::nesting::{Container, Containers, is_below};
-use crate::types::{AttributeSchema, AttributeType, DocId, NamespaceSchema, Value, limits, system};
+use crate::types::{
+    AttributeSchema, AttributeType, DocId, NamespaceSchema, Timestamp, Value, limits, system,
+};
 
 /// The effect of a branch's version of a document on the source.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -288,6 +290,10 @@ pub struct Revert {
     reverted: Option<Fields>,
     is_touched: bool,
     has_later_writes: bool,
+    /// The time of the next version.
+    now: Timestamp,
+    /// Whether a write that is left out has replaced the hidden `reverted`, which then counts as missing.
+    is_replaced: bool,
 }
 
 impl Revert {
@@ -298,7 +304,14 @@ impl Revert {
             reverted: first,
             is_touched: false,
             has_later_writes: false,
+            now: Timestamp(0),
+            is_replaced: false,
         }
+    }
+
+    /// Sets the time of the next version, which decides whether the document had expired.
+    pub fn set_time(&mut self, now: Timestamp) {
+        self.now = now;
     }
 
     /// Takes back the write that produced the next version.
@@ -309,14 +322,21 @@ impl Revert {
 
     /// Leaves out a version that is neither taken back now nor kept: an earlier undo wrote it, or has taken it back.
     pub fn skip(&mut self, version: Option<Fields>) {
+        let hides = |fields: &Option<Fields>| fields.as_ref().map(|one| is_hidden(one, self.now));
+        self.is_replaced |= hides(&self.reverted) == Some(true) && hides(&version) == Some(false);
         self.actual = version;
     }
 
     /// Keeps the write that produced the next version. A change to a document that an undone write created keeps all of it.
+    ///
+    /// A write over a hidden document creates it, as it does once a purge has run.
     pub fn keep(&mut self, version: Option<Fields>, nesting: &Containers) {
         self.has_later_writes |= self.is_touched;
+        let is_replaced = std::mem::take(&mut self.is_replaced);
         match (&mut self.reverted, &self.actual, &version) {
-            (Some(reverted), Some(before), Some(after)) => {
+            (Some(reverted), Some(before), Some(after))
+                if !is_replaced && (!is_hidden(before, self.now) || is_restore(before, after)) =>
+            {
                 // Attributes derived from a list of objects change with it.
                 let is_changed = |name: &str| {
                     let unit = nesting.source_list(name).unwrap_or(name);
@@ -345,6 +365,14 @@ impl Revert {
     pub fn change(&self) -> Option<Option<&Fields>> {
         (self.reverted != self.actual).then_some(self.reverted.as_ref())
     }
+}
+
+/// Whether `after` only ends the soft delete of `before`.
+fn is_restore(before: &Fields, after: &Fields) -> bool {
+    let visible = before
+        .iter()
+        .filter(|(name, _)| &***name != system::DELETED_AT);
+    before.contains_key(system::DELETED_AT) && visible.eq(after)
 }
 
 #[cfg(test)]

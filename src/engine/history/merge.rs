@@ -222,6 +222,8 @@ impl<'a> Pass<'a> {
                 ours: &view.schema,
                 lineage: &lineage,
                 on_conflict: self.request.on_conflict,
+                base_time: self.bases.base.created_at,
+                now: self.source.shared.clock.now(),
             };
             let Plan {
                 schema,

@@ -9,8 +9,9 @@ use crate::lsm::entry::Author;
 use crate::lsm::{Entry, Segment, SlotHeader};
 use crate::namespace::{Namespace, View, is_missing, not_retained};
 use crate::query::request::Point;
+use crate::rows::fields::is_hidden;
 use crate::rows::{self, Fields};
-use crate::types::{DocId, NamespaceSchema, WalSeq};
+use crate::types::{DocId, NamespaceSchema, Timestamp, WalSeq};
 use crate::wal::SlotReader;
 use crate::write::Selection;
 
@@ -224,6 +225,16 @@ impl Step {
             Self::Receipt(_) => {}
         }
         Ok(found)
+    }
+
+    /// Whether one of its versions, written at `time`, is the purge of `before`: nobody's delete of a hidden document.
+    pub(super) fn purges(&self, edit: &Edit, before: Option<&Fields>, time: Timestamp) -> bool {
+        // A sole author without a key stands for requests. Purges of earlier releases may share an entry with keys.
+        let is_unsigned = |write: &Write| write.undo.is_none() && write.authors.len() != 1;
+        matches!(self, Self::Write(write) if is_unsigned(write))
+            && edit.key.is_none()
+            && edit.fields.is_none()
+            && before.is_some_and(|before| is_hidden(before, time))
     }
 
     /// The writes that it takes back, if it is an undo.

@@ -224,6 +224,10 @@ impl Run<'_> {
                     if step.only_converts(&edit, fold.revert.actual()) {
                         continue;
                     }
+                    if step.purges(&edit, fold.revert.actual(), header.written_at) {
+                        continue;
+                    }
+                    fold.revert.set_time(header.written_at);
                     let key = edit.key.as_ref().or(survey.load_keys.get(&header.seq));
                     match self.undo_in(&step) {
                         _ if step.undo().is_some() && header.seq > survey.end => return Ok(false),

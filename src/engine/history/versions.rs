@@ -124,6 +124,9 @@ async fn read_with(
             Step::Write(..) => {}
         }
         for edit in step.versions(namespace, ids, &reader).await? {
+            if step.purges(&edit, found.newest(), header.written_at) {
+                continue;
+            }
             // An undo also writes the documents whose values it leaves.
             if step.undo().is_some() && edit.fields.as_ref() == found.newest() {
                 continue;

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use super::stage::NewestVersion;
+use crate::lsm::Link;
 use crate::lsm::entry::Author;
-use crate::types::WalSeq;
+use crate::types::{NamespaceSchema, WalSeq};
 
 /// The first word of the author that marks an undo.
 const UNDO: &str = "$undo";
@@ -59,6 +60,8 @@ pub(super) struct Authors {
     of_requests: Vec<usize>,
     /// The author of each batch of rows.
     of_batches: Vec<usize>,
+    /// Whether even requests without a key are listed.
+    lists_keyless: bool,
 }
 
 impl Authors {
@@ -116,9 +119,16 @@ impl Authors {
         }
     }
 
-    /// Lists the authors that changed something, for the log entry; empty if no request had a key and it is no `undo`.
+    /// Tells the deletes of requests from a purge, which has no author, if `schema` can hide documents.
+    pub(super) fn sign_deletes(&mut self, schema: &NamespaceSchema, format_level: u16) {
+        self.lists_keyless = format_level >= Link::LEVEL
+            && schema.system_attributes().next().is_some()
+            && self.all.iter().any(|author| author.deletes > 0);
+    }
+
+    /// Lists the authors that changed something, for the log entry; empty if no request had a key, unless a reader needs them.
     pub(super) fn of_entry(self, undo: Option<&Selection>) -> Vec<Author> {
-        let is_needed = undo.is_some();
+        let is_needed = undo.is_some() || self.lists_keyless;
         if !is_needed && self.all.iter().all(|author| author.key.is_empty()) {
             return Vec::new();
         }

@@ -98,6 +98,8 @@ pub(super) struct Draft<'a> {
     /// The size of the namespace after the requests so far, if a quota limits it.
     footprint: Footprint,
     authors: Authors,
+    /// Whether the group began with a purge. That commits alone and without an author, so that readers of the log recognize it.
+    is_purge: bool,
     /// The API keys with a deferred request. Their later requests must not overtake it.
     waiting: Vec<Option<Arc<str>>>,
 }
@@ -122,6 +124,7 @@ impl<'a> Draft<'a> {
             n_rows: 0,
             footprint: gathered.allowance.footprint,
             authors: Authors::default(),
+            is_purge: false,
             waiting: Vec::new(),
         }
     }
@@ -129,6 +132,9 @@ impl<'a> Draft<'a> {
     fn add(&mut self, request: &WriteRequest) -> Disposition {
         let position = self.n_requests;
         self.n_requests += 1;
+        if self.is_purge {
+            return Disposition::Deferred;
+        }
         self.authors.add(request.batch.author.as_ref());
         if self.waiting.contains(&request.batch.author) {
             return Disposition::Deferred;
@@ -150,6 +156,7 @@ impl<'a> Draft<'a> {
             Ok(Disposition::Deferred) => self.waiting.push(request.batch.author.clone()),
             _ => {}
         }
+        self.is_purge = request.batch.purge.is_some() && !self.newest.is_empty();
         evaluated.unwrap_or_else(Disposition::Refused)
     }
 
@@ -387,6 +394,10 @@ impl<'a> Draft<'a> {
 
     fn seal(mut self, batch: Id16) -> Result<Commit> {
         let effects = self.effects()?;
+        if !self.is_purge {
+            self.authors
+                .sign_deletes(&self.schema, self.gathered.format_level);
+        }
         let grown = self.schema != self.state.schema;
         let entry = Entry::Write(WriteEntry {
             batch,

@@ -41,7 +41,8 @@ pub(crate) async fn replace(
     replacement: Replacement,
 ) -> Result<Option<WriteOutcome>> {
     let shared = &namespace.shared;
-    check_level(&replacement.schema, shared.options.format_level)?;
+    let format_level = shared.options.format_level;
+    check_level(&replacement.schema, format_level)?;
     apply_backpressure(namespace).await?;
     let ids: Vec<DocId> = replacement
         .documents
@@ -60,7 +61,7 @@ pub(crate) async fn replace(
     );
     let (entry, effects, body) = shared
         .compute
-        .run(move || encode(&replacement, batch, is_new_schema))
+        .run(move || encode(&replacement, batch, is_new_schema, format_level))
         .await??;
     let bytes_written = effects.upserts.as_ref().map_or(0, rows::logical_bytes);
     let mut guard = namespace.lock_log().await;
@@ -121,6 +122,7 @@ fn encode(
     replacement: &Replacement,
     batch: Id16,
     is_new_schema: bool,
+    format_level: u16,
 ) -> Result<(Entry, Effects, Body)> {
     let Replacement {
         schema,
@@ -151,6 +153,7 @@ fn encode(
     authors.add(author.as_ref());
     authors.count_rows(0, upserts.len());
     deletes.iter().for_each(|_| authors.count_delete(0));
+    authors.sign_deletes(schema, format_level);
     let entry = Entry::Write(WriteEntry {
         batch,
         keyed: Vec::new(),

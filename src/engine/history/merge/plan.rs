@@ -1,4 +1,6 @@
 //! Decides what one commit of a merge writes to the source. Pure.
+//!
+//! A hidden document compares as a missing one, since a purge on either side may have removed it or not.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -6,9 +8,10 @@ use std::sync::Arc;
 use super::OnConflict;
 use crate::error::Result;
 use crate::rows::Fields;
+use crate::rows::fields::is_hidden;
 use crate::rows::lineage::Lineage;
 use crate::rows::three_way::{self, Resolution};
-use crate::types::{DocId, NamespaceSchema};
+use crate::types::{DocId, NamespaceSchema, Timestamp};
 use crate::write::bind;
 
 /// A document that the branch has changed, in each of the compared states: the base first, the merged state last.
@@ -35,6 +38,9 @@ pub(super) struct Planner<'a> {
     pub(super) ours: &'a NamespaceSchema,
     pub(super) lineage: &'a Lineage,
     pub(super) on_conflict: OnConflict,
+    /// The time at which the base was taken.
+    pub(super) base_time: Timestamp,
+    pub(super) now: Timestamp,
 }
 
 impl Planner<'_> {
@@ -44,6 +50,7 @@ impl Planner<'_> {
     pub(super) fn plan(&self, changes: &[Change], ours: Vec<Option<Fields>>) -> Result<Plan> {
         let (mut taken, mut conflicts) = (Vec::new(), Vec::new());
         for (change, ours) in changes.iter().zip(ours) {
+            let ours = ours.filter(|ours| !is_hidden(ours, self.now));
             let (resolution, theirs) = self.resolve(change, ours.as_ref());
             if resolution == Resolution::Conflict {
                 conflicts.push(change.id.clone());
@@ -61,6 +68,11 @@ impl Planner<'_> {
                 three_way::check_document(&schema, self.theirs(), &change.id, fields, ours.as_ref())
             };
             theirs.as_ref().map_or(Ok(()), check)?;
+            // A hidden version arrives if it fits, so that it can be restored. It refuses no merge and adds no attribute.
+            let fits = |fields: &Fields| {
+                fields.keys().all(|name| schema.get(name).is_some()) && check(fields).is_ok()
+            };
+            let theirs = theirs.or_else(|| self.hidden_version(change, ours.as_ref()).filter(fits));
             documents.push((change.id.clone(), theirs));
         }
         Ok(Plan {
@@ -73,10 +85,27 @@ impl Planner<'_> {
     /// Returns the effect of a change, and the version that taking it writes.
     fn resolve(&self, change: &Change, ours: Option<&Fields>) -> (Resolution, Option<Fields>) {
         let mut versions = change.versions.clone();
+        for (number, version) in versions.iter_mut().enumerate() {
+            // A base that has expired since still tells which values the branch has changed.
+            let time = if number == 0 {
+                self.base_time
+            } else {
+                self.now
+            };
+            version.take_if(|fields| is_hidden(fields, time));
+        }
         self.lineage.align(self.branch, &mut versions, ours);
+        versions[0].take_if(|base| is_hidden(base, self.now));
         let theirs = versions.pop().flatten();
         let shared = versions.first().and_then(Option::as_ref);
         (three_way::resolve(shared, ours, theirs.as_ref()), theirs)
+    }
+
+    /// The branch's version of a document that it does not show, unless that is deleted.
+    fn hidden_version(&self, change: &Change, ours: Option<&Fields>) -> Option<Fields> {
+        let mut versions = change.versions.clone();
+        self.lineage.align(self.branch, &mut versions, ours);
+        versions.pop().flatten()
     }
 
     /// The source's schema once it has `documents`.
