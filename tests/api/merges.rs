@@ -8,6 +8,7 @@ use super::rig::{Rig, assert_includes, forgetful};
 mod drops;
 mod purges;
 mod schemas;
+mod unfinished;
 
 /// Writes to `t`, and branches it as `b`.
 async fn branched(rig: &Rig, first: Value) {

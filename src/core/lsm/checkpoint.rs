@@ -17,8 +17,15 @@ use crate::types::{NamespaceId, NamespaceSchema, ObjectRef, Timestamp, WalSeq};
 pub const LEVEL: u16 = 5;
 /// The snapshot that a branch shares with its source: its first state, or the last one merged.
 pub const MERGE_BASE: &str = "merge-base";
-/// The snapshot of a branch that is being merged.
+/// The snapshot of a branch that is being merged. Each merge adds a dot and its own id.
 pub const MERGE_HEAD: &str = "merge-head";
+
+/// Whether a snapshot is that of a running or unfinished merge.
+pub fn is_merge_head(name: &str) -> bool {
+    let is_id = |id: &str| id.len() == 32 && id.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let suffix = name.strip_prefix(MERGE_HEAD);
+    suffix.is_some_and(|suffix| suffix.is_empty() || suffix.strip_prefix('.').is_some_and(is_id))
+}
 
 /// The contents of a namespace at one position, all in segments, so that no log is needed to read them.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]

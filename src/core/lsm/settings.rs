@@ -19,6 +19,8 @@ const PURGE_SOFT_DELETED: &str = "compaction.purge_soft_deleted";
 const OF_BRANCHES: &str = "merge.";
 /// The prefix of the key, in a branch, of a merge base's [`Lineage`](crate::rows::lineage::Lineage). Its position follows.
 pub const MERGE_LINEAGE: &str = "merge.lineage.";
+/// The key, in a source, that a merge changes to stop those that it replaces.
+pub const MERGE_FENCE: &str = "merge.fence";
 /// The value of an enabled flag.
 const ON: &str = "true";
 

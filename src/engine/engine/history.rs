@@ -9,7 +9,7 @@ use crate::history::{
     self, Access, CopyReport, Location, Merge, MergeReport, Source, Undo, UndoReport, Versions,
 };
 use crate::lsm::Snapshot;
-use crate::lsm::checkpoint::{MERGE_BASE, MERGE_HEAD};
+use crate::lsm::checkpoint::{MERGE_BASE, is_merge_head};
 use crate::maintain;
 use crate::namespace::Namespace;
 use crate::query::request::Point;
@@ -85,7 +85,7 @@ impl Engine {
     /// Names the current state, which then stays readable. Errors: `Conflict` if the name is taken; `InvalidRequest`; as `flush`.
     pub async fn create_snapshot(&self, name: &NamespaceName, snapshot: &str) -> Result<Snapshot> {
         validate_name("snapshot", snapshot)?;
-        if [MERGE_BASE, MERGE_HEAD].contains(&snapshot) {
+        if snapshot == MERGE_BASE || is_merge_head(snapshot) {
             return Err(Error::invalid(format!(
                 "snapshot name `{snapshot}` is reserved for merges: choose another"
             )));

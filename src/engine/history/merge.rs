@@ -8,15 +8,13 @@ mod plan;
 
 use std::sync::Arc;
 
-use self::bases::Bases;
+use self::bases::{Bases, Head};
 use self::changes::Changes;
 use self::plan::{Change, Plan, Planner};
 use super::{COMMIT_BYTES, Commits, TRIES_MAX, check_running, commit_share, reserve};
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
-use crate::lsm::checkpoint::MERGE_HEAD;
 use crate::maintain;
 use crate::namespace::{Namespace, View};
-use crate::query::request::Point;
 use crate::read::Documents;
 use crate::rows::fields::fields_bytes;
 use crate::rows::lineage::Lineage;
@@ -72,7 +70,7 @@ struct Pass<'a> {
     branch: &'a Arc<Namespace>,
     request: &'a Merge,
     bases: Bases,
-    /// The views of the bases, then the state to merge.
+    /// The views of the base and of unfinished merges, then the state to merge.
     states: Vec<Arc<View>>,
     lineage: Lineage,
     writes: bool,
@@ -82,7 +80,8 @@ struct Pass<'a> {
 /// Merges `branch` into `source`. Repeating a merge that failed halfway completes it.
 ///
 /// Errors: `Conflict` with code `merge_conflict`; `InvalidRequest` if `branch` is not a branch of `source` or does not fit
-/// its schema; `Gone` without a merge base; as `write`. Cancel safe when run on its own task.
+/// its schema; `Gone` without a merge base; `Unavailable` if another merge replaces it; as `write`.
+/// Cancel safe when run on its own task.
 pub(crate) async fn merge(
     source: &Arc<Namespace>,
     branch: &Arc<Namespace>,
@@ -92,26 +91,49 @@ pub(crate) async fn merge(
     Bases::of(source, branch, &newest.state)?;
     maintain::check_writable(source, &ours.state)?;
     let _memory = reserve(source).await?;
-    let report = check(source, branch, request).await?;
+    let (report, unfinished) = check(source, branch, request).await?;
     if request.dry_run {
         return Ok(report);
     }
     refuse_conflicts(request, report.n_conflicts, &report.conflicts)?;
-    commit(source, branch, request).await
+    commit(source, branch, request, unfinished).await
 }
 
-/// Compares the newest state of the branch without writing.
+/// Compares the newest state of the branch without writing. Also returns the head of an unfinished merge of the same documents.
 async fn check(
     source: &Arc<Namespace>,
     branch: &Arc<Namespace>,
     request: &Merge,
-) -> Result<MergeReport> {
-    let newest = branch.live_view().await?;
-    let bases = Bases::of(source, branch, &newest.state)?;
-    let mut pass = Pass::new(source, branch, request, bases, &newest).await?;
-    pass.states.push(newest);
-    pass.run().await?;
-    Ok(pass.report)
+) -> Result<(MergeReport, Option<Head>)> {
+    let mut newest = branch.live_view().await?;
+    for _ in 0..TRIES_MAX {
+        let bases = Bases::of(source, branch, &newest.state)?;
+        let checked = async {
+            let mut pass = Pass::new(source, branch, request, bases.clone(), &newest).await?;
+            let is_same = |view: &mut Arc<View>| {
+                newest.first_unflushed().is_none()
+                    && view.state.segments == newest.state.segments
+                    && view.schema == newest.schema
+            };
+            let unfinished = bases
+                .heads
+                .last()
+                .filter(|_| pass.states.pop_if(is_same).is_some());
+            if unfinished.is_none() {
+                bases.check_room(branch)?;
+            }
+            pass.states.push(Arc::clone(&newest));
+            pass.run().await?;
+            Ok((pass.report, unfinished.cloned()))
+        };
+        let checked = checked.await;
+        // Another merge may have written later versions meanwhile, or released the files of these bases.
+        newest = branch.live_view().await?;
+        if bases.confirm(branch, &newest.state).is_ok() {
+            return checked;
+        }
+    }
+    Err(bases::replaced(branch))
 }
 
 /// Writes the changes to the source, and advances the base.
@@ -119,23 +141,40 @@ async fn commit(
     source: &Arc<Namespace>,
     branch: &Arc<Namespace>,
     request: &Merge,
+    unfinished: Option<Head>,
 ) -> Result<MergeReport> {
-    // The snapshot keeps the merged state until it can become the base.
-    let head = maintain::create_snapshot(branch, MERGE_HEAD, true).await?;
-    let newest = branch.view();
+    let (head, resumes) = bases::take_head(branch, unfinished).await?;
+    let newest = branch.live_view().await?;
     let bases = Bases::of(source, branch, &newest.state)?;
-    let mut pass = Pass::new(source, branch, request, bases, &newest).await?;
-    pass.states
-        .push(branch.view_of(&Point::from(head.seq), newest).await?);
-    pass.writes = true;
-    let merged = async {
-        let lineage = pass.run().await?;
-        pass.bases.advance(branch, head, &lineage).await
-    };
-    match merged.await {
-        Ok(()) => Ok(pass.report),
-        Err(error) => Err(pass.report.commits.explain(error)),
+    if bases.heads.last() != Some(&head) {
+        return Err(bases::replaced(branch));
     }
+    let mut commits = Commits::default();
+    let merged = async {
+        if resumes || bases.heads.len() > 1 {
+            bases::fence(source, &head).await?;
+        }
+        let mut pass = Pass::new(source, branch, request, bases.clone(), &newest).await?;
+        pass.writes = true;
+        let lineage = pass.run().await;
+        commits = pass.report.commits;
+        bases.advance(branch, head.1, &lineage?).await?;
+        Ok::<_, Error>(pass.report)
+    };
+    let error = match merged.await {
+        Ok(report) => return Ok(report),
+        Err(error) if error.kind() == ErrorKind::OutcomeUnknown => error,
+        Err(error) => {
+            // The merge that replaced this one may have released its files.
+            let newest = branch.live_view().await.ok();
+            let replaced = newest.and_then(|view| bases.confirm(branch, &view.state).err());
+            if commits.count == 0 && !resumes {
+                bases.abandon(branch).await;
+            }
+            replaced.unwrap_or(error)
+        }
+    };
+    Err(commits.explain(error))
 }
 
 fn refuse_conflicts(request: &Merge, count: u64, ids: &[DocId]) -> Result<()> {
@@ -192,7 +231,7 @@ impl<'a> Pass<'a> {
             check_running(&self.source.shared)?;
             for change in next {
                 let largest = change.versions.iter().flatten().map(fields_bytes).max();
-                bytes += commit_share(&schema, largest.unwrap_or(0));
+                bytes += commit_share(&schema, largest.unwrap_or(0)) * (self.states.len() - 1);
                 pending.push(change);
             }
             if bytes >= COMMIT_BYTES {
@@ -212,6 +251,10 @@ impl<'a> Pass<'a> {
         let branch: Vec<&NamespaceSchema> = self.states.iter().map(|view| &*view.schema).collect();
         for _ in 0..TRIES_MAX {
             let view = self.source.live_view().await?;
+            if self.writes {
+                let newest = self.branch.live_view().await?;
+                self.bases.confirm(self.branch, &newest.state)?;
+            }
             let ours = Documents::all(self.source, Arc::clone(&view)).await?;
             let ours = ours.get(&ids).await?;
             let lineage = self

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::snapshot::{change_snapshots, unsettled};
 use crate::error::{Code, Result};
 use crate::lsm::State;
-use crate::lsm::checkpoint::{MERGE_BASE, MERGE_HEAD};
+use crate::lsm::checkpoint::{MERGE_BASE, is_merge_head};
 use crate::lsm::state::Lifecycle;
 use crate::manifest::{self, LoadOptions, pins};
 use crate::namespace::Namespace;
@@ -50,9 +50,9 @@ pub(super) async fn exclude_snapshots(
 
 /// Deletes the snapshots that a branch keeps for merges, once its source is gone for good.
 pub(super) async fn release_merge_base(namespace: &Arc<Namespace>, state: &State) -> Result<()> {
-    let names = [MERGE_BASE, MERGE_HEAD];
-    let has_base = names.iter().any(|name| state.snapshots.contains_key(*name));
-    let Some(parent) = state.parent.as_ref().filter(|_| has_base) else {
+    let is_of_merges = |name: &&String| *name == MERGE_BASE || is_merge_head(name);
+    let names: Vec<&String> = state.snapshots.keys().filter(is_of_merges).collect();
+    let Some(parent) = state.parent.as_ref().filter(|_| !names.is_empty()) else {
         return Ok(());
     };
     let newest = manifest::load_newest(
@@ -66,7 +66,12 @@ pub(super) async fn release_merge_base(namespace: &Arc<Namespace>, state: &State
         .is_some_and(|(source, _)| source.life == Lifecycle::Reaped)
     {
         change_snapshots(namespace, |_| {
-            Ok(Some(names.map(|name| (name.to_owned(), None)).into()))
+            Ok(Some(
+                names
+                    .iter()
+                    .map(|name| (String::clone(name), None))
+                    .collect(),
+            ))
         })
         .await?;
     }

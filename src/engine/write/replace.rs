@@ -102,7 +102,7 @@ pub(crate) async fn replace(
     Ok(None)
 }
 
-/// Whether the tail proves that no entry since `read` has changed the schema or one of `ids`.
+/// Whether the tail proves that no entry since `read` has changed the schema, the configuration or one of `ids`.
 fn is_current(log: &Log, read: &View, ids: &[DocId]) -> bool {
     let flushed = log.state.flushed_seq;
     // A bulk load that was claimed at `read` is flushed up to it, and adds rows.
@@ -115,6 +115,8 @@ fn is_current(log: &Log, read: &View, ids: &[DocId]) -> bool {
     let mut touched = touched.iter().flat_map(|(_, ids)| rows::ids_of(ids));
     is_in_tail
         && log.state.schema == read.schema
+        // A merge that replaces another stops it with a key of the configuration.
+        && log.state.config == read.state.config
         && !touched.any(|id| ids.binary_search(&id).is_ok())
 }
 

@@ -1,11 +1,16 @@
 //! The snapshots and the record that a branch keeps for its merges.
+//!
+//! Each merge takes a snapshot, its head, before it writes. A head stays until a merge finishes, because the source may have any part
+//! of it. Only the merge of the newest head may write: it fences the source's log first, and a merge confirms its head after each
+//! read of the source. So a replaced merge either commits ahead of the fence or not at all.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::error::{Code, Error, ErrorKind, Result};
-use crate::lsm::checkpoint::{MERGE_BASE, MERGE_HEAD};
-use crate::lsm::settings::MERGE_LINEAGE;
+use crate::lsm::checkpoint::{MERGE_BASE, MERGE_HEAD, is_merge_head};
+use crate::lsm::settings::{MERGE_FENCE, MERGE_LINEAGE};
+use crate::lsm::state::Lifecycle;
 use crate::lsm::{Entry, Snapshot, State};
 use crate::maintain;
 use crate::namespace::{Namespace, View};
@@ -13,10 +18,18 @@ use crate::query::request::Point;
 use crate::rows::lineage::Lineage;
 use crate::types::WalSeq;
 
+/// Unfinished merges of different states that a branch may have.
+const HEADS_MAX: usize = 100;
+
+/// The snapshot of a merge, and its name.
+pub(super) type Head = (String, Snapshot);
+
 /// The states of a branch that its source may have received.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Bases {
     pub(super) base: Snapshot,
+    /// The heads since then, oldest first.
+    pub(super) heads: Vec<Head>,
 }
 
 impl Bases {
@@ -30,7 +43,32 @@ impl Bases {
             );
             Error::new(ErrorKind::Gone, Code::StateNotRetained, message)
         })?;
-        Ok(Self { base })
+        Ok(Self {
+            base,
+            heads: heads_since(&base, state),
+        })
+    }
+
+    /// Checks that no other merge has begun or finished by a later state. Errors: `Unavailable`.
+    pub(super) fn confirm(&self, branch: &Namespace, state: &State) -> Result<()> {
+        let is_current = state.snapshots.get(MERGE_BASE) == Some(&self.base)
+            && heads_since(&self.base, state).last() == self.heads.last();
+        if is_current {
+            Ok(())
+        } else {
+            Err(replaced(branch))
+        }
+    }
+
+    /// Checks that there is room for another head. Errors: `InvalidRequest`.
+    pub(super) fn check_room(&self, branch: &Namespace) -> Result<()> {
+        match self.heads.first().filter(|_| self.heads.len() >= HEADS_MAX) {
+            None => Ok(()),
+            Some((oldest, _)) => Err(Error::invalid(format!(
+                "branch `{}` has the maximum of {HEADS_MAX} unfinished merges: delete its snapshot `{oldest}` first",
+                branch.name
+            ))),
+        }
     }
 
     /// Opens them, oldest first. Errors: as `view_of`.
@@ -39,8 +77,15 @@ impl Bases {
         branch: &Arc<Namespace>,
         newest: &Arc<View>,
     ) -> Result<Vec<Arc<View>>> {
-        let point = Point::from(self.base.seq);
-        Ok(vec![branch.view_of(&point, Arc::clone(newest)).await?])
+        let mut views = Vec::new();
+        for snapshot in [&self.base]
+            .into_iter()
+            .chain(self.heads.iter().map(|(_, head)| head))
+        {
+            let point = Point::from(snapshot.seq);
+            views.push(branch.view_of(&point, Arc::clone(newest)).await?);
+        }
+        Ok(views)
     }
 
     /// The lineage of the base, given its view, the branch's newest state and the source. Errors: `Corrupted`.
@@ -63,22 +108,39 @@ impl Bases {
     ) -> Result<()> {
         let record = lineage.to_json()?;
         maintain::commit_with(branch, |state, batch| {
+            self.confirm(branch, state)?;
             let mut settings = self.outdated_lineages(state);
             settings.insert(lineage_key(&head), Some(record.clone()));
             Ok(Some(Entry::Configure { batch, settings }))
         })
         .await?;
         maintain::change_snapshots(branch, |state| {
-            let is_ours = state.snapshots.get(MERGE_HEAD) == Some(&head);
-            let changes = [
-                (MERGE_BASE.to_owned(), Some(head)),
-                (MERGE_HEAD.to_owned(), None),
-            ];
-            Ok(is_ours.then(|| changes.into()))
+            self.confirm(branch, state)?;
+            let heads = state.snapshots.keys().filter(|name| is_merge_head(name));
+            let removed = heads.map(|name| (name.clone(), None));
+            Ok(Some(
+                removed
+                    .chain([(MERGE_BASE.to_owned(), Some(head))])
+                    .collect(),
+            ))
         })
         .await?;
         maintain::consider_collection(branch);
         Ok(())
+    }
+
+    /// Removes the newest head, whose merge has written nothing. A failure only leaves it to the next merge.
+    pub(super) async fn abandon(&self, branch: &Arc<Namespace>) {
+        let remove = |state: &State| {
+            let own = self
+                .heads
+                .last()
+                .filter(|_| self.confirm(branch, state).is_ok());
+            Ok(own.map(|(name, _)| [(name.clone(), None)].into()))
+        };
+        if let Err(error) = maintain::change_snapshots(branch, remove).await {
+            tracing::warn!(namespace = %branch.name, error = %error.chain(), "snapshot of a failed merge is left to the next");
+        }
     }
 
     fn outdated_lineages(&self, state: &State) -> BTreeMap<String, Option<String>> {
@@ -87,6 +149,57 @@ impl Bases {
             .map(|key| (key.clone(), None))
             .collect()
     }
+}
+
+/// Gives a merge its head. It takes over `unfinished`, the head of a merge of the same documents, if that still exists.
+///
+/// Also returns whether it did. Errors: as `create_snapshot`.
+pub(super) async fn take_head(
+    branch: &Arc<Namespace>,
+    unfinished: Option<Head>,
+) -> Result<(Head, bool)> {
+    let name = format!("{MERGE_HEAD}.{:032x}", branch.shared.entropy.next_u128());
+    if let Some((old, head)) = unfinished {
+        let rename = |state: &State| {
+            let exists = state.snapshots.contains_key(&old);
+            Ok(exists.then(|| [(old.clone(), None), (name.clone(), Some(head))].into()))
+        };
+        if maintain::change_snapshots(branch, rename).await? {
+            return Ok(((name, head), true));
+        }
+    }
+    let head = maintain::create_snapshot(branch, &name, true).await?;
+    Ok(((name, head), false))
+}
+
+/// Makes every merge that has read the source read it again, and so confirm its head.
+pub(super) async fn fence(source: &Arc<Namespace>, (name, _): &Head) -> Result<()> {
+    let entry = |batch| Entry::Configure {
+        batch,
+        settings: [(MERGE_FENCE.to_owned(), Some(name.clone()))].into(),
+    };
+    maintain::commit_in_lifecycle(source, Lifecycle::Live, entry).await?;
+    Ok(())
+}
+
+/// The error of a merge that may no longer write.
+pub(super) fn replaced(branch: &Namespace) -> Error {
+    let message = format!(
+        "another merge of branch `{}` has replaced this one: try again",
+        branch.name
+    );
+    Error::unavailable(message).with_retry_after_ms(1_000)
+}
+
+/// The heads of a state, oldest first. One that is older than the base came too late to write.
+fn heads_since(base: &Snapshot, state: &State) -> Vec<Head> {
+    let snapshots = state.snapshots.iter();
+    let mut heads: Vec<Head> = snapshots
+        .filter(|(name, head)| is_merge_head(name) && head.seq >= base.seq)
+        .map(|(name, head)| (name.clone(), *head))
+        .collect();
+    heads.sort_by_key(|(_, head)| head.seq);
+    heads
 }
 
 fn lineage_key(base: &Snapshot) -> String {

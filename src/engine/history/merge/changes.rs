@@ -1,32 +1,74 @@
 //! Reads the documents that a branch has changed, in id order and in bounded memory.
 
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use super::plan::Change;
 use crate::error::Result;
 use crate::namespace::{Namespace, View};
 use crate::read::{Diff, Difference, Documents};
+use crate::types::DocId;
 
 /// A comparison of states of a branch.
 #[derive(Debug)]
 pub(super) struct Changes {
-    diff: Diff,
+    states: Vec<Documents>,
+    /// The comparison of each earlier state with the last, and the differing ids that were not returned yet.
+    diffs: Vec<(Diff, VecDeque<DocId>)>,
 }
 
 impl Changes {
-    /// Begins to compare the base, which is the first of `states`, with the last. Errors: from the readers.
-    pub(super) async fn new(branch: &Namespace, states: &[Arc<View>]) -> Result<Self> {
-        let base = Documents::all(branch, Arc::clone(&states[0])).await?;
-        let head = Documents::all(branch, Arc::clone(&states[states.len() - 1])).await?;
-        Ok(Self {
-            diff: Diff::new(base, head, None).await?,
-        })
+    /// Begins to compare the last of `views` with each of the others. Errors: from the readers.
+    pub(super) async fn new(branch: &Namespace, views: &[Arc<View>]) -> Result<Self> {
+        let (mut states, mut diffs) = (Vec::new(), Vec::new());
+        for view in views {
+            states.push(Documents::all(branch, Arc::clone(view)).await?);
+        }
+        if let Some((head, earlier)) = states.split_last() {
+            for state in earlier {
+                let diff = Diff::new(state.clone(), head.clone(), None).await?;
+                diffs.push((diff, VecDeque::new()));
+            }
+        }
+        Ok(Self { states, diffs })
     }
 
     /// Returns the next changes, possibly none; `None` at the end. Errors: from the readers.
     pub(super) async fn next(&mut self) -> Result<Option<Vec<Change>>> {
-        let differences = self.diff.next(usize::MAX).await?;
-        Ok(differences.map(|all| all.into_iter().map(change_of).collect()))
+        if let [(diff, _)] = self.diffs.as_mut_slice() {
+            let differences = diff.next(usize::MAX).await?;
+            return Ok(differences.map(|all| all.into_iter().map(change_of).collect()));
+        }
+        let ids = self.next_ids().await?;
+        let change = |id: &DocId| Change {
+            id: id.clone(),
+            versions: Vec::new(),
+        };
+        let mut changes: Vec<Change> = ids.iter().map(change).collect();
+        for state in &self.states {
+            for (change, version) in changes.iter_mut().zip(state.get(&ids).await?) {
+                change.versions.push(version);
+            }
+        }
+        Ok((!changes.is_empty()).then_some(changes))
+    }
+
+    /// The next ids that differ in any comparison, up to the first at which one has to read more. Empty at the end.
+    async fn next_ids(&mut self) -> Result<Vec<DocId>> {
+        for (diff, ids) in &mut self.diffs {
+            while ids.is_empty()
+                && let Some(differences) = diff.next(usize::MAX).await?
+            {
+                ids.extend(differences.into_iter().map(|one| one.id));
+            }
+        }
+        let ends = self.diffs.iter().filter_map(|(_, ids)| ids.back());
+        let (end, mut all) = (ends.min().cloned(), BTreeSet::new());
+        for (_, ids) in &mut self.diffs {
+            let count = ids.partition_point(|id| Some(id) <= end.as_ref());
+            all.extend(ids.drain(..count));
+        }
+        Ok(Vec::from_iter(all))
     }
 }
 

@@ -11,7 +11,7 @@ use crate::rows::Fields;
 use crate::rows::fields::is_hidden;
 use crate::rows::lineage::Lineage;
 use crate::rows::three_way::{self, Resolution};
-use crate::types::{DocId, NamespaceSchema, Timestamp};
+use crate::types::{AttributeSchema, DocId, NamespaceSchema, Timestamp};
 use crate::write::bind;
 
 /// A document that the branch has changed, in each of the compared states: the base first, the merged state last.
@@ -97,7 +97,9 @@ impl Planner<'_> {
         self.lineage.align(self.branch, &mut versions, ours);
         versions[0].take_if(|base| is_hidden(base, self.now));
         let theirs = versions.pop().flatten();
-        let shared = versions.first().and_then(Option::as_ref);
+        // A version that an unfinished merge may have written is no change of the source.
+        let received = versions.iter().find(|version| version.as_ref() == ours);
+        let shared = received.or(versions.first()).and_then(Option::as_ref);
         (three_way::resolve(shared, ours, theirs.as_ref()), theirs)
     }
 
@@ -111,6 +113,20 @@ impl Planner<'_> {
     /// The source's schema once it has `documents`.
     fn schema<'d>(&self, documents: impl Iterator<Item = &'d Fields>) -> Result<NamespaceSchema> {
         let mut shared = self.branch[0].clone();
+        // Options that an unfinished merge may have set are no change of the source.
+        for unfinished in &self.branch[1..self.branch.len() - 1] {
+            for (name, attribute) in &unfinished.attributes {
+                let is_alike = |own: &AttributeSchema| {
+                    *own == AttributeSchema {
+                        id: own.id,
+                        ..attribute.clone()
+                    }
+                };
+                if self.ours.get(name).is_some_and(is_alike) {
+                    shared.attributes.insert(name.clone(), attribute.clone());
+                }
+            }
+        }
         // An attribute that the source has lost is new again if a value arrives, as in a write.
         let names = documents.flat_map(Fields::keys);
         let missing: BTreeSet<_> = names.filter(|name| self.ours.get(name).is_none()).collect();
