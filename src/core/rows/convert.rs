@@ -3,31 +3,74 @@
 use super::build::ColumnBuilder;
 use super::fields::Fields;
 use super::{cast, cell};
-use crate::types::{AttributeType, NamespaceSchema, ScalarType, Value};
+use crate::types::{AttrId, AttributeSchema, AttributeType, NamespaceSchema, ScalarType, Value};
+
+const INT: AttributeType = AttributeType::Scalar(ScalarType::Int);
+const FLOAT: AttributeType = AttributeType::Scalar(ScalarType::Float);
+const INTS: AttributeType = AttributeType::Array(ScalarType::Int);
+const UINTS: AttributeType = AttributeType::Array(ScalarType::Uint);
+const FLOATS: AttributeType = AttributeType::Array(ScalarType::Float);
 
 /// Whether an attribute can change from one type to the other and keep its values. It gets a new number then.
 pub fn is_conversion(from: AttributeType, to: AttributeType) -> bool {
-    let is_numbers = matches!(
-        from,
-        AttributeType::Array(ScalarType::Int | ScalarType::Uint | ScalarType::Float)
-    );
-    is_numbers && to.is_vector()
+    matches!(
+        (from, to),
+        (INT, FLOAT) | (INTS, FLOATS) | (INTS | UINTS | FLOATS, AttributeType::Vector { .. })
+    )
+}
+
+/// The attributes whose types changed, as a conversion changes them, in the entry that replaced one schema with the other.
+pub fn retyped<'a>(
+    old: &'a NamespaceSchema,
+    new: &'a NamespaceSchema,
+) -> impl Iterator<Item = (&'a str, &'a AttributeSchema, &'a AttributeSchema)> {
+    old.attributes.iter().filter_map(|(name, from)| {
+        let to = new.get(name)?;
+        is_conversion(from.kind, to.kind).then_some((name.as_str(), from, to))
+    })
+}
+
+/// Whether an entry left an attribute number unused. That tells a name that it dropped and used again from a conversion.
+pub fn skips_a_number(old: &NamespaceSchema, new: &NamespaceSchema) -> bool {
+    (old.next_attr_id..new.next_attr_id).any(|id| new.by_id(AttrId(id)).is_none())
 }
 
 /// Whether a value still has the type from before a conversion to `kind`.
 pub fn is_unconverted(kind: AttributeType, value: &Value) -> bool {
-    kind.is_vector() && matches!(value, Value::Array(_))
+    match (kind, value) {
+        (AttributeType::Vector { .. }, Value::Array(_)) | (FLOAT, Value::Int(_)) => true,
+        (FLOATS, Value::Array(items)) => matches!(items.first(), Some(Value::Int(_))),
+        _ => false,
+    }
 }
 
 /// Converts the values of a document to the types of a later schema. Those that do not fit stay as they are.
 pub fn convert(schema: &NamespaceSchema, fields: &mut Fields) {
     for (name, value) in fields {
-        if let Some(attribute) = schema.get(name)
-            && is_unconverted(attribute.kind, value)
-            && let Some(converted) = stored_vector(attribute.kind, value)
-        {
+        let converted = match schema.get(name).map(|attribute| attribute.kind) {
+            Some(kind) if !is_unconverted(kind, value) => None,
+            Some(kind) if kind.is_vector() => stored_vector(kind, value),
+            Some(_) => exact_floats(value),
+            None => None,
+        };
+        if let Some(converted) = converted {
             *value = converted;
         }
+    }
+}
+
+/// The floats of an integer or a list of them, unless one would lose digits.
+fn exact_floats(value: &Value) -> Option<Value> {
+    match value {
+        Value::Int(integer) if integer.unsigned_abs() <= 1 << f64::MANTISSA_DIGITS => {
+            Some(Value::Float(*integer as f64))
+        }
+        Value::Array(items) => items
+            .iter()
+            .map(exact_floats)
+            .collect::<Option<_>>()
+            .map(Value::Array),
+        _ => None,
     }
 }
 

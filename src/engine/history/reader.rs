@@ -22,15 +22,15 @@ pub(super) struct Conversion {
 impl Conversion {
     /// The conversions of the entry that replaced one schema with the other.
     pub(super) fn between(old: &NamespaceSchema, new: &NamespaceSchema) -> Vec<Self> {
-        let conversion = |(name, from): (&String, &AttributeSchema)| {
-            let to = new.get(name)?;
-            convert::is_conversion(from.kind, to.kind).then(|| Self {
-                name: name.as_str().into(),
-                from: from.clone(),
-                to: to.id,
-            })
-        };
-        old.attributes.iter().filter_map(conversion).collect()
+        if convert::skips_a_number(old, new) {
+            return Vec::new();
+        }
+        let retyped = convert::retyped(old, new).map(|(name, from, to)| Self {
+            name: name.into(),
+            from: from.clone(),
+            to: to.id,
+        });
+        retyped.collect()
     }
 }
 

@@ -147,8 +147,11 @@ impl Replay {
         };
         let Some(schema) = schema else { return false };
         let n_before = self.conversions.len();
-        self.conversions
-            .extend(Conversion::between(&self.schema, schema));
+        // A conversion rewrites documents, which only a write can.
+        if matches!(entry, Entry::Write(_)) {
+            let found = Conversion::between(&self.schema, schema);
+            self.conversions.extend(found);
+        }
         self.schema = Arc::clone(schema);
         self.conversions.len() > n_before
     }

@@ -16,7 +16,7 @@ use crate::format::wal::Body;
 use crate::lsm::entry::{Id16, KeyedRequest, WriteEntry};
 use crate::lsm::{Entry, State, Tail, TailLookup};
 use crate::namespace::{WriteRequest, read_only};
-use crate::rows;
+use crate::rows::{self, convert};
 use crate::types::document::{WriteBatch, WriteOutcome};
 use crate::types::quota::Footprint;
 use crate::types::system::Cutoffs;
@@ -93,6 +93,8 @@ pub(super) struct Draft<'a> {
     newest: RowMap<DocId, NewestVersion>,
     keyed: Vec<(usize, KeyedRequest)>,
     n_requests: usize,
+    /// Whether the group began with a cast, which commits alone.
+    is_cast: bool,
     /// Rows of `batches`.
     n_rows: usize,
     /// The size of the namespace after the requests so far, if a quota limits it.
@@ -121,6 +123,7 @@ impl<'a> Draft<'a> {
             newest: RowMap::default(),
             keyed: Vec::new(),
             n_requests: 0,
+            is_cast: false,
             n_rows: 0,
             footprint: gathered.allowance.footprint,
             authors: Authors::default(),
@@ -136,7 +139,7 @@ impl<'a> Draft<'a> {
             return Disposition::Deferred;
         }
         self.authors.add(request.batch.author.as_ref());
-        if self.waiting.contains(&request.batch.author) {
+        if self.is_cast || self.waiting.contains(&request.batch.author) {
             return Disposition::Deferred;
         }
         match self.repeated(request) {
@@ -252,9 +255,6 @@ impl<'a> Draft<'a> {
     ) -> Result<Option<WriteOutcome>> {
         if bound.schema_changed {
             check_level(&bound.schema, self.gathered.format_level)?;
-            if self.reuses_a_dropped_name(&bound.schema) {
-                return Ok(None);
-            }
         }
         let matched = self.gathered.matched.as_ref().filter(|_| position == 0);
         let changes = Stage::new(self, &bound, batch).run(position, matched)?;
@@ -276,6 +276,7 @@ impl<'a> Draft<'a> {
             return Err(Error::unavailable(message).with_retry_after_ms(100));
         }
         (self.n_rows, self.footprint) = (n_rows, footprint);
+        self.is_cast = !bound.casts.is_empty();
         self.newest.extend(newest);
         self.batches.extend(batches);
         self.authors.note_batches(self.batches.len());
@@ -283,12 +284,6 @@ impl<'a> Draft<'a> {
             self.schema = Arc::new(bound.schema);
         }
         Ok(Some(outcome))
-    }
-
-    /// Whether a schema has a name that this group has dropped. In one entry, the two would look like a change of type.
-    fn reuses_a_dropped_name(&self, schema: &NamespaceSchema) -> bool {
-        let mut names = self.state.schema.attributes.keys();
-        names.any(|name| self.schema.get(name).is_none() && schema.get(name).is_some())
     }
 
     /// Whether the latest request changes a document that another API key has changed in this group. An entry holds one version
@@ -393,6 +388,14 @@ impl<'a> Draft<'a> {
     }
 
     fn seal(mut self, batch: Id16) -> Result<Commit> {
+        // Readers of the log would take a dropped name with such a new type for a cast, and revive its values.
+        let looks_cast = self.schema != self.state.schema
+            && convert::retyped(&self.state.schema, &self.schema)
+                .next()
+                .is_some();
+        if looks_cast && !self.is_cast {
+            Arc::make_mut(&mut self.schema).next_attr_id += 1;
+        }
         let effects = self.effects()?;
         if !self.is_purge {
             self.authors

@@ -80,3 +80,21 @@ async fn undo_revives_no_dropped_list_as_the_vector_that_took_its_name() {
     let found = rig.get("documents/1").await;
     assert_eq!((&found["id"], &found["e"]), (&json!(1), &Value::Null));
 }
+
+#[tokio::test]
+async fn undo_revives_no_dropped_integer_as_the_float_that_took_its_name_in_the_same_request() {
+    for (old, new) in [(json!(1), json!(0.5)), (json!([1]), json!([0.5]))] {
+        let rig = Rig::with(|options| options.history_ms = u64::MAX);
+        rig.write(json!({"upsert_rows": [{"id": 1, "x": old}]}))
+            .await;
+        rig.write(json!({"patch_rows": [{"id": 1, "n": 1}]})).await;
+        rig.write(json!({"schema": {"x": {"drop": true}}, "upsert_rows": [{"id": 2, "x": new}]}))
+            .await;
+        let undo = json!({"since": {"seq": 2}, "until": {"seq": 3}});
+        rig.ok("POST", "undo", undo).await;
+        assert_eq!(
+            rig.documents("t").await,
+            json!([{"id": 1}, {"id": 2, "x": new}])
+        );
+    }
+}
