@@ -133,12 +133,13 @@ impl Lineage {
             let is_left_out =
                 self.dropped_by_branch.contains(name) && (is_unset || is_derived_alike);
             for (number, version) in versions.iter_mut().enumerate() {
-                let is_stale = self.dropped_by_source.contains(name)
-                    && at(number, unit) == seen_from(number, 0);
+                let is_unchanged = at(number, unit) == seen_from(number, 0);
+                let is_stale = (self.dropped_by_source.contains(name) && is_unchanged)
+                    || (number == 0 && !is_same(branch, 0, last, unit));
                 if is_left_out {
                     set(version, name, own);
                 } else if is_stale {
-                    // The source has the base's value only if a merge has brought it since the drop.
+                    // A dropped value counts only where the source has it too.
                     set(version, name, own.filter(|_| own_unit == at(0, unit)));
                 }
             }

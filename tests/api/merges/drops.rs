@@ -97,6 +97,17 @@ async fn values_that_the_branch_dropped_stay_in_the_source_through_every_later_m
 }
 
 #[tokio::test]
+async fn value_that_the_branch_sets_again_after_its_drop_conflicts_only_with_another() {
+    let rig = shared(&json!(1), false).await;
+    rig.write(patch(json!([{"id": 2, "x": 7}]))).await;
+    rig.write_to("b", drop_x()).await;
+    let again = json!([{"id": 1, "x": 2}, {"id": 2, "x": 1}]);
+    rig.write_to("b", patch(again.clone())).await;
+    assert_includes(&merge(&rig, "theirs").await, json!({"conflict_ids": [2]}));
+    assert_eq!(rig.documents("t").await, again);
+}
+
+#[tokio::test]
 async fn attribute_that_both_sides_dropped_is_compared_as_a_new_one() {
     let rig = shared(&json!(1), false).await;
     for name in ["t", "b"] {

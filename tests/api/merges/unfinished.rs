@@ -122,7 +122,7 @@ async fn source_gets_the_newest_state_wherever_an_earlier_merge_stalls() {
     for later in [None, Some([0, 0, 0]), Some([2, 0, 2])] {
         for rule in ["refuse", "theirs"] {
             for n in 0.. {
-                let mut rig = Rig::with(forgetful);
+                let rig = Rig::with(forgetful);
                 branched(&rig, upsert(values([0, 0, 0]))).await;
                 let first = json!({"upsert_rows": [{"id": 1, "n": 1}, {"id": 4}], "deletes": [2]});
                 rig.write_to("b", first).await;
@@ -155,7 +155,6 @@ async fn source_gets_the_newest_state_wherever_an_earlier_merge_stalls() {
                     &rig.get("/v1/namespaces/b/snapshots").await,
                     json!({"snapshots": [{"name": "merge-base"}]}),
                 );
-                rig.collect().await;
             }
         }
     }

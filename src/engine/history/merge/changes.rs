@@ -7,7 +7,8 @@ use super::plan::Change;
 use crate::error::Result;
 use crate::namespace::{Namespace, View};
 use crate::read::{Diff, Difference, Documents};
-use crate::types::DocId;
+use crate::rows::convert::is_conversion;
+use crate::types::{DocId, NamespaceSchema};
 
 /// A comparison of states of a branch.
 #[derive(Debug)]
@@ -15,6 +16,8 @@ pub(super) struct Changes {
     states: Vec<Documents>,
     /// The comparison of each earlier state with the last, and the differing ids that were not returned yet.
     diffs: Vec<(Diff, VecDeque<DocId>)>,
+    /// Whether one comparison yields whole versions of all states.
+    is_direct: bool,
 }
 
 impl Changes {
@@ -24,18 +27,27 @@ impl Changes {
         for view in views {
             states.push(Documents::all(branch, Arc::clone(view)).await?);
         }
+        let mut is_direct = states.len() == 2;
         if let Some((head, earlier)) = states.split_last() {
             for state in earlier {
-                let diff = Diff::new(state.clone(), head.clone(), None).await?;
+                // A value under a name that was dropped and used again is new, even if it equals the old one.
+                let schema = without_reused_names(&state.view.schema, &head.view.schema);
+                is_direct &= schema == *state.view.schema;
+                let old = state.clone().with_schema(&schema);
+                let diff = Diff::new(old, head.clone(), None).await?;
                 diffs.push((diff, VecDeque::new()));
             }
         }
-        Ok(Self { states, diffs })
+        Ok(Self {
+            states,
+            diffs,
+            is_direct,
+        })
     }
 
     /// Returns the next changes, possibly none; `None` at the end. Errors: from the readers.
     pub(super) async fn next(&mut self) -> Result<Option<Vec<Change>>> {
-        if let [(diff, _)] = self.diffs.as_mut_slice() {
+        if let Some((diff, _)) = self.diffs.first_mut().filter(|_| self.is_direct) {
             let differences = diff.next(usize::MAX).await?;
             return Ok(differences.map(|all| all.into_iter().map(change_of).collect()));
         }
@@ -70,6 +82,15 @@ impl Changes {
         }
         Ok(Vec::from_iter(all))
     }
+}
+
+fn without_reused_names(old: &NamespaceSchema, new: &NamespaceSchema) -> NamespaceSchema {
+    let mut schema = old.clone();
+    schema.attributes.retain(|name, old| {
+        new.get(name)
+            .is_none_or(|new| new.id == old.id || is_conversion(old.kind, new.kind))
+    });
+    schema
 }
 
 fn change_of(Difference { id, old, new }: Difference) -> Change {
