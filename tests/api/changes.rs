@@ -1,5 +1,7 @@
 //! Queries with `since`: change feeds, their streams, and changes to ranked results.
 
+mod copies;
+
 use std::collections::BTreeMap;
 
 use elacsym::runtime::SeededEntropy;
@@ -275,7 +277,11 @@ async fn wrong_since_names_the_cause() {
     let zero = json!({"seq": 0});
     for (body, status, part) in [
         (json!({"since": stale}), 410, "no longer retained"),
-        (json!({"since": {"seq": 3}}), 410, "no longer retained"),
+        (
+            json!({"since": {"seq": 3}}),
+            410,
+            "no longer retained: clear the copy, and send `since` {\"seq\": 0}",
+        ),
         (json!({"since": {"seq": 9_999}}), 400, "future"),
         (json!({"since": 3}), 422, "since"),
         (

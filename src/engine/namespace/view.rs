@@ -71,6 +71,24 @@ impl View {
         }
     }
 
+    /// The same rows, for a query that binds to another schema. The state keeps its own, which decides the indexes.
+    pub(crate) fn with_schema(&self, schema: Arc<NamespaceSchema>) -> Self {
+        Self {
+            segments: Arc::clone(&self.segments),
+            live_rows: self.live_rows.clone(),
+            visibility: tokio::sync::Mutex::default(),
+            lacks_index: OnceLock::new(),
+            merge_after: OnceLock::new(),
+            reads: AtomicU64::new(0),
+            seq: self.seq,
+            schema,
+            state: Arc::clone(&self.state),
+            tail: self.tail.clone(),
+            probe: self.probe,
+            proof: Mutex::new(self.proof()),
+        }
+    }
+
     /// The first entry that changed a document and is not flushed yet.
     pub(crate) fn first_unflushed(&self) -> Option<WalSeq> {
         self.unflushed().first().copied()

@@ -1,26 +1,30 @@
 //! Queries with `since`: the difference between the results at two states.
 //!
-//! The earlier state is read at the time of its own last entry. A document that expires later is thus reported until a commit
-//! follows its expiry, and never missed.
+//! The rule: applying the rows to the earlier result gives the later one. The earlier state is read under its own schema, and at
+//! the time of its own last entry. A document that expires later is thus reported until a commit follows its expiry, and never
+//! missed.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures::FutureExt;
 
-use super::QueryRunner;
-use super::diff::Diff;
+use super::diff::{Diff, Difference};
 use super::documents::{Documents, ids_at_once};
-use super::policy;
-use crate::error::{Error, ErrorKind, Result};
+use super::evolution::{Evolution, completed, selects_alike};
+use super::{QueryRunner, policy, subquery};
+use crate::error::{Code, Error, ErrorKind, Fact, Result};
+use crate::filter;
 use crate::namespace::{Namespace, View};
 use crate::query::cursor::{Cursor, id_of_place, place_of_id};
 use crate::query::reply::{Change, ComputedValue, QueryResponse, Row, SubqueryResult};
-use crate::query::request::{AsOf, Include, Paging, Query, QueryRequest, RankBy, Subquery};
+use crate::query::request::{
+    AsOf, Include, LimitPer, Paging, Query, QueryRequest, RankBy, Subquery,
+};
 use crate::rows::raw;
-use crate::types::DocId;
 use crate::types::filter::Filter;
 use crate::types::system::Cutoffs;
+use crate::types::{DocId, NamespaceName, NamespaceSchema, Timestamp, WalSeq, limits};
 
 /// The two states of a request.
 struct Comparison<'a> {
@@ -28,34 +32,52 @@ struct Comparison<'a> {
     namespace: &'a Arc<Namespace>,
     old: Documents,
     new: Documents,
+    /// The earlier view, under a schema to which the request binds; `None` if it shows the reader nothing.
+    queried: Option<Arc<View>>,
+    evolution: Evolution,
+    /// The time at which the later state is read.
+    now: Timestamp,
 }
 
-/// Runs a request on `new`, and keeps the rows that differ from its result on `old`. Errors: as `QueryRunner::run`. Cancel safe.
+/// Runs a request on `new`, and keeps the rows that differ from its result on `old`.
+///
+/// Errors: `Gone` if the request has no meaning on `old`; as `QueryRunner::run`. Cancel safe.
 pub(super) async fn run(
     runner: &QueryRunner<'_>,
     namespace: &Arc<Namespace>,
     old: &Arc<View>,
     new: &Arc<View>,
 ) -> Result<QueryResponse> {
-    check(runner.request, old, new)?;
-    let then = Cutoffs::at(
-        &old.schema,
-        old.state.written_at.min(namespace.shared.clock.now()),
-    );
-    // A change to hidden attributes alone is no change.
-    let side = async |view: &Arc<View>, cutoffs| {
-        let documents = Documents::visible(namespace, Arc::clone(view), cutoffs).await?;
-        Ok::<_, Error>(documents.with_schema(&policy::schema_of(runner.request, &view.schema)))
+    let request = runner.request;
+    check(request, old, new)?;
+    let plain = match request.feed() {
+        Some(query) => among(request, query, &[]),
+        None => QueryRequest {
+            since: None,
+            as_of: None,
+            ..request.clone()
+        },
+    };
+    let shown = |view: &View| policy::schema_of(request, &view.schema);
+    subquery::bind_all(&plain, &shown(new))?;
+    let queried = queried(&namespace.name, &only_ids(plain.clone()), old, new)?;
+    // The next request takes what had expired by the writer's clock for reported, even if this node's is behind.
+    let now = namespace.shared.clock.now().max(new.state.written_at);
+    let side = |view: &Arc<View>, time| {
+        Documents::visible(namespace, Arc::clone(view), Cutoffs::at(&view.schema, time))
     };
     let comparison = Comparison {
         runner,
         namespace,
-        old: side(old, then).await?,
-        new: side(new, namespace.cutoffs(new)).await?,
+        old: side(old, earliest_read(namespace, old)).await?,
+        new: side(new, now).await?,
+        queried,
+        evolution: Evolution::new(shown(old), shown(new)),
+        now,
     };
-    let mut response = match runner.request.feed() {
-        Some(query) => comparison.feed(query).await?,
-        None => comparison.ranked().await?,
+    let mut response = match request.feed() {
+        Some(query) => comparison.feed(query, &plain).await?,
+        None => comparison.ranked(plain).await?,
     };
     let resume = AsOf {
         seq: new.seq,
@@ -66,6 +88,76 @@ pub(super) async fn run(
     // The next request begins here.
     namespace.keep_past(new);
     Ok(response)
+}
+
+/// The earliest time at which a state may have been read.
+fn earliest_read(namespace: &Namespace, view: &View) -> Timestamp {
+    let newest = namespace.view();
+    let mut snapshots = newest.state.snapshots.values();
+    // A snapshot that was taken beside writes has the time of a later entry. Repeating an expiry is better than missing one.
+    if snapshots.any(|snapshot| snapshot.seq == view.seq && snapshot.manifest != view.seq) {
+        return Timestamp(0);
+    }
+    view.state.written_at
+}
+
+/// Rewords the error for a state that is no longer retained: to go on from the newest one would skip changes.
+pub(super) fn behind_retention(name: &NamespaceName, error: Error) -> Error {
+    let facts = error.facts();
+    let is_behind = error.code() == Code::StateNotRetained
+        && facts.iter().any(|fact| matches!(fact, Fact::NewestSeq(_)))
+        && !facts
+            .iter()
+            .any(|fact| matches!(fact, Fact::Seq(WalSeq(0))));
+    if !is_behind {
+        return error;
+    }
+    let reworded = start_over(name, "a state to compare is no longer retained");
+    facts.iter().cloned().fold(reworded, Error::with_fact)
+}
+
+fn start_over(name: &NamespaceName, why: &str) -> Error {
+    let message = format!(
+        "the changes of namespace `{name}` cannot be listed, as {why}: clear the copy, and send `since` {{\"seq\": 0}}"
+    );
+    Error::new(ErrorKind::Gone, Code::StateNotRetained, message)
+}
+
+/// Chooses the view on which to find the earlier result. Attributes that did not exist yet count as missing values.
+fn queried(
+    name: &NamespaceName,
+    request: &QueryRequest,
+    old: &Arc<View>,
+    new: &View,
+) -> Result<Option<Arc<View>>> {
+    // The policy never gets a completed schema, under which it could show documents that it hid.
+    let hides_all =
+        policy_filter(request).is_some_and(|filter| filter::bind(filter, &old.schema).is_err());
+    let Some(id_kind) = old.schema.id_kind.filter(|_| !hides_all) else {
+        return Ok(None);
+    };
+    if new.schema.id_kind.is_some_and(|kind| kind != id_kind) {
+        return Err(start_over(name, "a restore changed the type of its ids"));
+    }
+    let bind = |schema: &Arc<NamespaceSchema>| {
+        subquery::bind_all(request, &policy::schema_of(request, schema)).map(drop)
+    };
+    if bind(&old.schema).is_ok() {
+        return Ok(Some(Arc::clone(old)));
+    }
+    let schema = Arc::new(completed(&old.schema, &new.schema));
+    bind(&schema).map_err(|error| {
+        let why = format!(
+            "the query does not fit the schema at `since` ({})",
+            error.message()
+        );
+        start_over(name, &why)
+    })?;
+    Ok(Some(Arc::new(old.with_schema(schema))))
+}
+
+fn policy_filter(request: &QueryRequest) -> Option<&Filter> {
+    request.policy.as_ref()?.filter.as_ref()
 }
 
 fn check(request: &QueryRequest, old: &View, new: &View) -> Result<()> {
@@ -98,57 +190,70 @@ fn check(request: &QueryRequest, old: &View, new: &View) -> Result<()> {
 }
 
 impl Comparison<'_> {
-    async fn run_on(&self, side: &Documents, request: &QueryRequest) -> Result<QueryResponse> {
+    async fn run_on(
+        &self,
+        view: &Arc<View>,
+        cutoffs: Cutoffs,
+        request: &QueryRequest,
+    ) -> Result<QueryResponse> {
         let runner = QueryRunner {
             request,
             ..*self.runner
         };
         runner
-            .run_view(self.namespace, &side.view, side.cutoffs, &BTreeSet::new())
+            .run_view(self.namespace, view, cutoffs, &BTreeSet::new())
             .boxed()
             .await
     }
 
+    async fn run_on_new(&self, request: &QueryRequest) -> Result<QueryResponse> {
+        self.run_on(&self.new.view, self.new.cutoffs, request).await
+    }
+
     /// The ids in each result on the earlier state.
-    async fn old_ids(&self, mut request: QueryRequest) -> Result<Vec<Vec<DocId>>> {
-        request.asks.iter_mut().for_each(only_ids);
-        match self.run_on(&self.old, &request).await {
-            Ok(response) => Ok(response
-                .found
-                .into_iter()
-                .map(|found| found.into_rows().into_iter().map(|row| row.id).collect())
-                .collect()),
-            // The query is valid on the later state, so it names something that did not exist yet, and matched nothing.
-            Err(error) if error.kind() == ErrorKind::InvalidRequest => Ok(Vec::new()),
-            Err(error) => Err(error),
-        }
+    async fn old_ids(&self, cutoffs: Cutoffs, request: &QueryRequest) -> Result<Vec<Vec<DocId>>> {
+        let Some(view) = &self.queried else {
+            return Ok(Vec::new());
+        };
+        let ids = |found: SubqueryResult| found.into_rows().into_iter().map(|row| row.id).collect();
+        let response = self.run_on(view, cutoffs, request).await?;
+        Ok(response.found.into_iter().map(ids).collect())
     }
 
     /// Compares ranked results. Rows that left follow the others.
-    async fn ranked(&self) -> Result<QueryResponse> {
-        let request = QueryRequest {
-            since: None,
-            as_of: None,
-            ..self.runner.request.clone()
-        };
-        let mut response = self.run_on(&self.new, &request).await?;
-        let mut earlier = self.old_ids(request).await?.into_iter();
-        for found in &mut response.found {
-            let (SubqueryResult::Rows(rows), earlier) = (found, earlier.next().unwrap_or_default())
-            else {
+    async fn ranked(&self, request: QueryRequest) -> Result<QueryResponse> {
+        let mut response = self.run_on_new(&request).await?;
+        let request = only_ids(request);
+        // The earlier state may have been read at any time since its last entry, and each expiry lets another row move up.
+        let first = self.old_ids(self.old.cutoffs, &request).await?;
+        let (mut last, mut between) = (first.clone(), Vec::new());
+        let cutoffs = Cutoffs::at(&self.old.view.schema, self.now);
+        let visibility = self.namespace.visibility(&self.old.view, cutoffs).await?;
+        let n_expired = visibility.expired.saturating_sub(self.old.n_expired) as usize;
+        if n_expired > 0 {
+            last = self.old_ids(cutoffs, &request).await?;
+        }
+        if last != first {
+            let request = extended(request, n_expired);
+            between = self.old_ids(self.old.cutoffs, &request).await?;
+        }
+        for (at, found) in response.found.iter_mut().enumerate() {
+            let SubqueryResult::Rows(rows) = found else {
                 continue;
             };
-            let (was, is): (BTreeSet<DocId>, BTreeSet<DocId>) = (
-                earlier.iter().cloned().collect(),
-                rows.iter().map(|row| row.id.clone()).collect(),
-            );
-            let unchanged = self
-                .unchanged(&was.intersection(&is).cloned().collect::<Vec<_>>())
-                .await?;
+            let [first, between, last] =
+                [&first, &between, &last].map(|all| all.get(at).map_or(&[][..], Vec::as_slice));
+            let was: BTreeSet<&DocId> = first.iter().collect();
+            let mut listed: BTreeSet<DocId> = rows.iter().map(|row| row.id.clone()).collect();
+            let mut kept = last.to_vec();
+            kept.retain(|id| was.contains(id) && listed.contains(id));
+            kept.sort_unstable();
+            let unchanged = self.unchanged(&kept).await?;
             rows.retain(|row| !unchanged.contains(&row.id));
             rows.iter_mut()
                 .for_each(|row| mark(row, was.contains(&row.id)));
-            rows.extend(earlier.into_iter().filter(|id| !is.contains(id)).map(left));
+            let earlier = first.iter().chain(between).chain(last).cloned();
+            rows.extend(earlier.filter(|id| listed.insert(id.clone())).map(left));
         }
         Ok(response)
     }
@@ -157,49 +262,90 @@ impl Comparison<'_> {
         let mut unchanged = BTreeSet::new();
         for ids in ids.chunks(ids_at_once(&self.new.view)) {
             let (old, new) = (self.old.get(ids).await?, self.new.get(ids).await?);
-            for ((id, mut old), new) in ids.iter().zip(old).zip(new) {
-                if let Some(old) = &mut old {
-                    old.retain(|name, _| self.new.view.schema.get(name).is_some());
+            for ((id, old), new) in ids.iter().zip(old).zip(new) {
+                if let Some((old, new)) = old.zip(new)
+                    && self.evolution.is_same(&old, &new)
+                {
+                    unchanged.insert(id.clone());
                 }
-                unchanged.extend((old == new).then(|| id.clone()));
             }
         }
         Ok(unchanged)
     }
 
-    /// Returns a page of all changes that pass the filter before or after, in id order.
-    async fn feed(&self, query: &Query) -> Result<QueryResponse> {
+    /// Whether a document that nobody wrote passes the filters at both states or at neither.
+    fn selects_alike(&self, query: &Query) -> bool {
+        let (old, new) = (&self.old.view, &self.new.view.schema);
+        let queried = self.queried.as_ref().unwrap_or(old);
+        selects_alike(query.filter.as_ref(), &queried.schema, new)
+            && selects_alike(policy_filter(self.runner.request), &old.schema, new)
+    }
+
+    /// The rows of a feed for some documents, in id order.
+    async fn rows_of(
+        &self,
+        query: &Query,
+        candidates: Vec<Difference>,
+        selects_alike: bool,
+    ) -> Result<Vec<Row>> {
+        let request = self.runner.request;
+        let is_filtered = query.filter.is_some() || policy_filter(request).is_some();
+        let (mut was, mut is, mut same) = (Vec::new(), Vec::new(), BTreeSet::new());
+        for Difference { id, old, new } in candidates {
+            if let (Some(old), Some(new)) = (&old, &new)
+                && self.evolution.is_same(old, new)
+            {
+                // A hidden attribute or a schema change may still have moved it across a filter.
+                if !is_filtered || (selects_alike && old == new) {
+                    continue;
+                }
+                same.insert(id.clone());
+            }
+            was.extend(old.map(|_| id.clone()));
+            is.extend(new.map(|_| id));
+        }
+        if is_filtered && !was.is_empty() {
+            let earlier = only_ids(among(request, query, &was));
+            was = self.old_ids(self.old.cutoffs, &earlier).await?.concat();
+        }
+        let mut was: BTreeSet<DocId> = was.into_iter().collect();
+        let mut rows = Vec::new();
+        if !is.is_empty() {
+            let found = self.run_on_new(&among(request, query, &is)).await?.found;
+            rows.extend(found.into_iter().flat_map(SubqueryResult::into_rows));
+        }
+        rows.retain_mut(|row| {
+            let was_there = was.remove(&row.id);
+            mark(row, was_there);
+            !(was_there && same.contains(&row.id))
+        });
+        rows.extend(was.into_iter().map(left));
+        rows.sort_unstable_by(|a, b| a.id.cmp(&b.id));
+        Ok(rows)
+    }
+
+    /// Returns a page of all changes that pass the filter before or after, in id order. `empty` is the query among no ids.
+    async fn feed(&self, query: &Query, empty: &QueryRequest) -> Result<QueryResponse> {
         let after = match &query.paging {
             Paging::After(place) => Some(id_of_place(place)?),
             Paging::Off | Paging::First => None,
         };
-        // Validates the query even if nothing has changed.
-        let mut response = self.run_on(&self.new, &self.among(query, &[])).await?;
-        let mut diff = Diff::new(self.old.clone(), self.new.clone(), after).await?;
-        let mut rows = Vec::new();
+        let mut response = self.run_on_new(empty).await?;
+        let (old, new) = (self.old.clone(), self.new.clone());
+        let selects_alike = self.selects_alike(query);
+        let has_earlier = old.view.schema.id_kind.is_some();
         // One row more than the limit tells whether another page follows.
+        let (mut diff, at_once) =
+            if has_earlier && (!selects_alike || self.evolution.alters_documents()) {
+                (Diff::of_all(old, new, after).await?, usize::MAX)
+            } else {
+                (Diff::new(old, new, after).await?, query.limit + 1)
+            };
+        let mut rows = Vec::new();
         while rows.len() <= query.limit
-            && let Some(differences) = diff.next(query.limit + 1).await?
+            && let Some(candidates) = diff.next_candidates(at_once).await?
         {
-            let (mut was, mut is) = (Vec::new(), Vec::new());
-            for difference in differences {
-                was.extend(difference.old.map(|_| difference.id.clone()));
-                is.extend(difference.new.map(|_| difference.id));
-            }
-            if (query.filter.is_some() || self.runner.request.policy.is_some()) && !was.is_empty() {
-                was = self.old_ids(self.among(query, &was)).await?.concat();
-            }
-            let mut was: BTreeSet<DocId> = was.into_iter().collect();
-            let first = rows.len();
-            if !is.is_empty() {
-                let found = self.run_on(&self.new, &self.among(query, &is)).await?.found;
-                rows.extend(found.into_iter().flat_map(SubqueryResult::into_rows));
-            }
-            rows[first..]
-                .iter_mut()
-                .for_each(|row| mark(row, was.remove(&row.id)));
-            rows.extend(was.into_iter().map(left));
-            rows[first..].sort_unstable_by(|a, b| a.id.cmp(&b.id));
+            rows.extend(self.rows_of(query, candidates, selects_alike).await?);
         }
         if rows.len() > query.limit {
             rows.truncate(query.limit);
@@ -218,38 +364,65 @@ impl Comparison<'_> {
         response.found = vec![SubqueryResult::Rows(rows)];
         Ok(response)
     }
+}
 
-    /// Restricts the query of a feed to some ids.
-    fn among(&self, query: &Query, ids: &[DocId]) -> QueryRequest {
-        let of_ids = Filter::In {
-            attribute: "id".to_owned(),
-            values: ids.iter().map(raw::of_id).collect(),
-            negated: false,
-        };
-        let query = Query {
-            filter: Some(Filter::And(
-                [of_ids].into_iter().chain(query.filter.clone()).collect(),
-            )),
-            include: query.include.clone(),
-            compute: query.compute.clone(),
-            ..Query::new(RankBy::Id, ids.len().max(1))
-        };
-        QueryRequest {
-            policy: self.runner.request.policy.clone(),
-            ..query.into()
-        }
+/// Restricts the query of a feed to some ids.
+fn among(request: &QueryRequest, query: &Query, ids: &[DocId]) -> QueryRequest {
+    let of_ids = Filter::In {
+        attribute: "id".to_owned(),
+        values: ids.iter().map(raw::of_id).collect(),
+        negated: false,
+    };
+    let query = Query {
+        filter: Some(Filter::And(
+            [of_ids].into_iter().chain(query.filter.clone()).collect(),
+        )),
+        include: query.include.clone(),
+        compute: query.compute.clone(),
+        ..Query::new(RankBy::Id, ids.len().max(1))
+    };
+    QueryRequest {
+        policy: request.policy.clone(),
+        ..query.into()
     }
 }
 
-fn only_ids(ask: &mut Subquery) {
+fn row_query(ask: &mut Subquery) -> Option<&mut Query> {
     match ask {
-        Subquery::Rows(query) => (query.include, query.compute) = (Include::Nothing, Vec::new()),
-        Subquery::Search(search) => {
-            search.facets = None;
-            only_ids(&mut search.base);
-        }
-        Subquery::Totals(_) | Subquery::Recall(_) => {}
+        Subquery::Rows(query) => Some(query),
+        Subquery::Search(search) => row_query(&mut search.base),
+        Subquery::Totals(_) | Subquery::Recall(_) => None,
     }
+}
+
+/// Removes all that does not decide which rows a request returns.
+fn only_ids(mut request: QueryRequest) -> QueryRequest {
+    for ask in &mut request.asks {
+        if let Subquery::Search(search) = ask {
+            search.facets = None;
+        }
+        if let Some(query) = row_query(ask) {
+            let needed = |per: &LimitPer| Include::Only(per.attributes.clone());
+            query.include = query.per.as_ref().map_or(Include::Nothing, needed);
+            query.compute.clear();
+        }
+    }
+    request
+}
+
+/// Raises the limits of a request by `n_rows`, as far as allowed.
+fn extended(mut request: QueryRequest, n_rows: usize) -> QueryRequest {
+    let raised = |limit: usize, offset| (limit + n_rows).min(limits::QUERY_LIMIT_MAX - offset);
+    for query in request.asks.iter_mut().filter_map(row_query) {
+        query.limit = raised(query.limit, query.offset);
+        if let Some(per) = &mut query.per {
+            per.limit = raised(per.limit, query.offset);
+        }
+    }
+    if let Some(fuse) = &mut request.fuse {
+        fuse.limit = raised(fuse.limit, fuse.offset);
+    }
+    request
 }
 
 fn mark(row: &mut Row, was_there: bool) {

@@ -24,7 +24,7 @@ const ROWS_AT_ONCE: usize = 8_192;
 /// A document's id, and the position that wrote it, if known.
 type Version = (DocId, Option<u64>);
 
-/// A document that differs; `None` where it is missing.
+/// A document at two states; `None` where it is missing.
 #[derive(Debug)]
 pub(crate) struct Difference {
     pub(crate) id: DocId,
@@ -38,6 +38,8 @@ pub(crate) struct Diff {
     old: Documents,
     new: Documents,
     runs: Vec<Run>,
+    /// Whether every document is a candidate, written or not.
+    takes_all: bool,
     /// Ids that may differ, ascending.
     candidates: VecDeque<DocId>,
 }
@@ -53,13 +55,33 @@ struct Run {
 impl Diff {
     /// Begins to compare the documents with ids above `after`. Errors: from the readers. Cancel safe.
     pub(crate) async fn new(old: Documents, new: Documents, after: Option<DocId>) -> Result<Self> {
+        Self::begin(old, new, after, false).await
+    }
+
+    /// Like `new`, but also visits the documents that nobody wrote, for states whose schemas read them differently.
+    pub(super) async fn of_all(
+        old: Documents,
+        new: Documents,
+        after: Option<DocId>,
+    ) -> Result<Self> {
+        Self::begin(old, new, after, true).await
+    }
+
+    async fn begin(
+        old: Documents,
+        new: Documents,
+        after: Option<DocId>,
+        takes_all: bool,
+    ) -> Result<Self> {
+        let is_in_tail = !takes_all && differ_only_by_writes(&old, &new);
         let (earlier, later, start) = (old.clone(), new.clone(), after.clone());
         let tails = new
             .compute
-            .run(move || of_tails(&earlier, &later, start.as_ref()));
+            .run(move || of_tails(&earlier, &later, start.as_ref(), is_in_tail));
         let mut runs = tails.await?;
-        if !differ_only_by_writes(&old, &new) {
+        if !is_in_tail {
             for (own, other) in [(&old, &new), (&new, &old)] {
+                let other = (!takes_all).then_some(other);
                 for number in 0..own.view.segments.len() {
                     runs.push(Run::of_segment(own, other, number, after.as_ref()).await?);
                 }
@@ -69,12 +91,28 @@ impl Diff {
             old,
             new,
             runs,
+            takes_all,
             candidates: VecDeque::new(),
         })
     }
 
     /// Returns the next differences, of at most `most` ids and possibly none; `None` at the end. Errors: from the readers.
     pub(crate) async fn next(&mut self, most: usize) -> Result<Option<Vec<Difference>>> {
+        let Some(mut found) = self.next_candidates(most).await? else {
+            return Ok(None);
+        };
+        if !self.spans_restore() {
+            // Dropping an attribute writes no document.
+            for fields in found.iter_mut().filter_map(|one| one.old.as_mut()) {
+                fields.retain(|name, _| self.new.view.schema.get(name).is_some());
+            }
+        }
+        found.retain(|one| one.old != one.new);
+        Ok(Some(found))
+    }
+
+    /// Returns the next documents that may differ, each as its own state's schema reads it. Otherwise as `next`.
+    pub(super) async fn next_candidates(&mut self, most: usize) -> Result<Option<Vec<Difference>>> {
         let most = most
             .min(ids_at_once(&self.old.view))
             .min(ids_at_once(&self.new.view));
@@ -86,19 +124,13 @@ impl Diff {
         if ids.is_empty() {
             return Ok(None);
         }
-        let (mut old, new) = future::try_join(self.old.get(&ids), self.new.get(&ids)).await?;
-        if !self.spans_restore() {
-            // Dropping an attribute writes no document.
-            for fields in old.iter_mut().flatten() {
-                fields.retain(|name, _| self.new.view.schema.get(name).is_some());
-            }
-        }
+        let (old, new) = future::try_join(self.old.get(&ids), self.new.get(&ids)).await?;
         let all = ids
             .into_iter()
             .zip(old)
             .zip(new)
             .map(|((id, old), new)| Difference { id, old, new });
-        Ok(Some(all.filter(|one| one.old != one.new).collect()))
+        Ok(Some(all.collect()))
     }
 
     fn spans_restore(&self) -> bool {
@@ -128,7 +160,7 @@ impl Diff {
         }
         versions.sort();
         // Restored rows bring the positions of another history, which later writes may repeat.
-        let trusted = if self.spans_restore() {
+        let trusted = if self.takes_all || self.spans_restore() {
             0
         } else {
             self.old.view.seq.0
@@ -150,7 +182,7 @@ fn differ_only_by_writes(old: &Documents, new: &Documents) -> bool {
     old.view.state.flushed_seq == new.view.state.flushed_seq && new.cutoffs.expired.is_none()
 }
 
-fn of_tails(old: &Documents, new: &Documents, after: Option<&DocId>) -> Vec<Run> {
+fn of_tails(old: &Documents, new: &Documents, after: Option<&DocId>, is_in_tail: bool) -> Vec<Run> {
     let run = |mut versions: Vec<Version>| {
         versions.retain(|(id, _)| Some(id) > after);
         versions.sort_unstable();
@@ -159,7 +191,7 @@ fn of_tails(old: &Documents, new: &Documents, after: Option<&DocId>) -> Vec<Run>
             rest: None,
         }
     };
-    if differ_only_by_writes(old, new) {
+    if is_in_tail {
         let touched = new.view.tail.touched.between(old.view.seq, new.view.seq);
         return vec![run(touched
             .iter()
@@ -182,17 +214,22 @@ fn of_tails(old: &Documents, new: &Documents, after: Option<&DocId>) -> Vec<Run>
 }
 
 impl Run {
-    /// The rows of a segment that `own` sees and `other` does not.
+    /// The rows of a segment that `own` sees and `other`, if any, does not.
     async fn of_segment(
         own: &Documents,
-        other: &Documents,
+        other: Option<&Documents>,
         number: usize,
         after: Option<&DocId>,
     ) -> Result<Self> {
         let reader = &own.view.segments[number];
         let is_same = |shared: &SegmentReader| shared.segment().parquet == reader.segment().parquet;
-        let mut rows = match other.view.segments.iter().position(is_same) {
-            Some(at) => RowMask::clone(&other.live[at]),
+        let shared = other.and_then(|other| {
+            other
+                .live
+                .get(other.view.segments.iter().position(is_same)?)
+        });
+        let mut rows = match shared {
+            Some(live) => RowMask::clone(live),
             None => RowMask::none(own.live[number].len()),
         };
         rows.not();

@@ -22,6 +22,8 @@ pub(crate) struct Documents {
     pub(crate) view: Arc<View>,
     pub(super) live: Arc<[Arc<RowMask>]>,
     pub(super) cutoffs: Cutoffs,
+    /// Documents that the cutoffs hide as expired.
+    pub(super) n_expired: u64,
     reader: FieldReader,
     pub(super) compute: Arc<ComputePool>,
 }
@@ -37,8 +39,10 @@ impl Documents {
         view: Arc<View>,
         cutoffs: Cutoffs,
     ) -> Result<Self> {
+        let visibility = namespace.visibility(&view, cutoffs).await?;
         Ok(Self {
-            live: namespace.visibility(&view, cutoffs).await?.segments,
+            live: visibility.segments,
+            n_expired: visibility.expired,
             reader: FieldReader::new(&view.schema),
             compute: Arc::clone(&namespace.shared.compute),
             cutoffs,

@@ -3,7 +3,7 @@
 //! Owns: searching the tail and segments together, and the coverage a response reports. Must not know: HTTP, how commits work.
 //! Read `QueryRunner` first, then `execute.rs`, `scan.rs`, `tail.rs`, `segment.rs`, `merge.rs`, `fetch.rs`. `text.rs` and `by_text.rs` handle
 //! text scores, `totals.rs` aggregates, `matching.rs` writes by filter, `explain_plan.rs` plan descriptions, `recall.rs` recall
-//! measurement, `policy.rs` row-level security, `typos.rs` spelling, `estimate/` predicted costs, `changes.rs` and `diff.rs` differences between states.
+//! measurement, `policy.rs` row-level security, `typos.rs` spelling, `estimate/` predicted costs, `changes.rs`, `diff.rs` and `evolution.rs` differences between states.
 //!
 //! Rare branches are boxed: a future is as large as its largest branch, and every query moves it several times.
 
@@ -14,6 +14,7 @@ mod count;
 mod diff;
 mod documents;
 mod estimate;
+mod evolution;
 mod exact;
 mod execute;
 mod explain_plan;
@@ -116,7 +117,8 @@ impl QueryRunner<'_> {
         view.note_read();
         report(namespace, DueOnRead::Upkeep(&view));
         if request.since.is_some() {
-            return self.run_since(namespace, view).boxed().await;
+            let changes = self.run_since(namespace, view).boxed().await;
+            return changes.map_err(|error| changes::behind_retention(&namespace.name, error));
         }
         if let Some(as_of) = &request.as_of {
             view = namespace.view_of(as_of, view).boxed().await?;
