@@ -1,5 +1,7 @@
 //! Queries answered as server-sent events and over WebSockets.
 
+mod idle;
+
 use axum::http::header;
 use elacsym::runtime::EventLoops;
 use futures::{SinkExt, StreamExt};

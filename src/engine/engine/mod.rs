@@ -18,6 +18,7 @@ mod stats;
 mod tenancy;
 #[cfg(test)]
 mod tests;
+mod watch;
 
 use std::sync::Arc;
 
@@ -36,6 +37,7 @@ use crate::write;
 pub use self::bulk::BulkLoad;
 pub use self::finder::{AttendOutcome, OpenTail, UnflushedTail};
 pub use self::operations::{Operation, OperationOutcome, Report};
+pub use self::watch::Progress;
 pub use crate::catalog::ReapReport;
 pub use crate::format::backup::Backup;
 pub use crate::history::backup::{BackupList, BackupReport};

@@ -20,6 +20,7 @@ use super::view::View;
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::lsm::state::Lifecycle;
 use crate::query::request::Consistency;
+use crate::runtime::clock::sleep_ms;
 use crate::runtime::defer::after_ready_tasks;
 use crate::store::StoreKind;
 use crate::store::count::RequestCounter;
@@ -29,9 +30,14 @@ use crate::wal::ProbeOutcome;
 type ProbeResult = Result<Arc<View>, Arc<Error>>;
 type Round = Shared<BoxFuture<'static, ProbeResult>>;
 
-/// The latest probes, possibly still in flight.
+/// The shared probes of a namespace.
 #[derive(Debug, Default)]
-pub(crate) struct ProbeRounds(Mutex<Vec<LatestRound>>);
+pub(crate) struct ProbeRounds {
+    /// The latest probes, possibly still in flight.
+    latest: Mutex<Vec<LatestRound>>,
+    /// The delayed probe that followers wait for.
+    poll: Mutex<Option<WeakShared<BoxFuture<'static, ProbeResult>>>>,
+}
 
 #[derive(Debug)]
 struct LatestRound {
@@ -97,9 +103,29 @@ impl Namespace {
         }
     }
 
+    /// Joins the pending poll, or starts one that probes after `delay_ms`. Errors and cancel safety: as `live_view`.
+    pub(crate) async fn next_poll(self: &Arc<Self>, delay_ms: u64) -> Result<Arc<View>> {
+        let round = {
+            let mut poll = self.probe.poll.lock();
+            let last = poll.as_ref().and_then(WeakShared::upgrade);
+            last.filter(|last| last.peek().is_none())
+                .unwrap_or_else(|| {
+                    let namespace = Arc::clone(self);
+                    let probe = async move {
+                        sleep_ms(delay_ms).await;
+                        namespace.live_view().await.map_err(Arc::new)
+                    };
+                    let round = probe.boxed().shared();
+                    *poll = round.downgrade();
+                    round
+                })
+        };
+        round.await.map_err(|error| error.duplicate())
+    }
+
     /// Returns the probe that has not begun yet, creating it if needed.
     fn next_round(self: &Arc<Self>, thread: Option<ThreadId>) -> Round {
-        let mut probes = self.probe.0.lock();
+        let mut probes = self.probe.latest.lock();
         let last = probes.iter().find(|last| last.thread == thread);
         let running = last.and_then(|last| last.round.upgrade());
         if let (Some(round), Some(last)) = (&running, last)

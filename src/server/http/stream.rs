@@ -24,14 +24,20 @@ use crate::query::reply::QueryResponse;
 use crate::runtime::clock::within_ms;
 
 const EVENT_STREAM: &str = "text/event-stream";
-pub(super) const EVENT_HEADERS: [(header::HeaderName, &str); 2] = [
+pub(super) const EVENT_HEADERS: [(header::HeaderName, &str); 3] = [
     (header::CONTENT_TYPE, EVENT_STREAM),
     (header::CACHE_CONTROL, "no-cache"),
+    // Otherwise nginx holds events back until its buffer is full.
+    (header::HeaderName::from_static("x-accel-buffering"), "no"),
 ];
 /// Largest query on a WebSocket, bytes. Each connection may buffer as much outside the memory budget.
 const MESSAGE_BYTES_MAX: usize = 1 << 20;
 /// Time without a message or ping after which a WebSocket is closed.
 const SOCKET_IDLE_MS: u64 = 5 * 60 * 1_000;
+/// Interval between pings on a quiet WebSocket. Proxies close one after a minute, and a browser cannot ping.
+const PING_MS: u64 = 30_000;
+/// The payload of those pings, by which their pongs are told from the client's own signs of life.
+const PING: &[u8] = b"elacsym";
 
 /// Whether a request prefers server-sent events: it lists them first, or does not list JSON. Also has its `Last-Event-ID`.
 pub(super) struct WantsEvents(pub(super) bool, pub(super) Option<HeaderValue>);
@@ -164,14 +170,26 @@ where
     F: Future<Output = Result<Messages>> + Send,
 {
     let state = caller.state();
+    let mut idle_ms = 0;
     loop {
         let received = tokio::select! {
             biased;
             () = state.engine.draining() => return (close_code::AWAY, "the server is shutting down"),
-            received = within_ms(SOCKET_IDLE_MS, socket.recv()) => received,
+            received = within_ms(PING_MS, socket.recv()) => received,
+        };
+        idle_ms = match &received {
+            None => idle_ms + PING_MS,
+            Some(Some(Ok(Message::Pong(payload)))) if payload == PING => idle_ms,
+            Some(_) => 0,
         };
         let bytes = match received {
-            None => return (close_code::NORMAL, "idle for five minutes"),
+            None if idle_ms >= SOCKET_IDLE_MS => {
+                return (close_code::NORMAL, "idle for five minutes");
+            }
+            None => match within_ms(IDLE_MS, socket.send(Message::Ping(PING.into()))).await {
+                Some(Ok(())) => continue,
+                _ => return (close_code::POLICY, "a ping was not read"),
+            },
             Some(None | Some(Ok(Message::Close(_)))) => return (close_code::NORMAL, ""),
             Some(Some(Err(_))) => {
                 return (

@@ -1,0 +1,44 @@
+//! Polls of a namespace for the followers of its change feed.
+
+use super::Engine;
+use crate::catalog::Attempt;
+use crate::error::Result;
+use crate::query::request::AsOf;
+use crate::types::NamespaceName;
+
+/// The progress of a namespace. While it stays the same, no query has another result.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Progress {
+    /// The newest state.
+    pub position: AsOf,
+    /// The documents of that state that have expired by now.
+    pub n_expired: u64,
+}
+
+impl Engine {
+    /// Waits for the namespace's next poll, at most `interval_ms` away. All who wait share its request to the store, and it counts
+    /// as no query.
+    ///
+    /// Errors: `NotFound`, `Unavailable`, `Corrupted`. Cancel safe.
+    pub async fn watch(&self, name: &NamespaceName, interval_ms: u64) -> Result<Progress> {
+        let attempt = || async {
+            let namespace = self.catalog.require(name).await?;
+            let progress = async {
+                let view = namespace.next_poll(interval_ms).await?;
+                let visibility = namespace
+                    .visibility(&view, namespace.cutoffs(&view))
+                    .await?;
+                Ok(Progress {
+                    position: AsOf {
+                        seq: view.seq,
+                        namespace: Some(namespace.id()),
+                    },
+                    n_expired: visibility.expired,
+                })
+            };
+            let progress = self.shared.inspect_damage(progress.await);
+            Attempt::of(namespace, progress)
+        };
+        self.catalog.retry(name, attempt).await
+    }
+}
