@@ -56,6 +56,7 @@ mod tenancy;
 mod text;
 mod undo;
 mod vecstore;
+mod widening;
 mod words;
 
 /// SHA-256 of `secret`.

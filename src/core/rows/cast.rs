@@ -1,4 +1,4 @@
-//! Casting number lists to vectors: the only type change that preserves values.
+//! The type changes that preserve values: number lists to vectors, and integers to floats.
 
 use arrow_array::RecordBatch;
 
@@ -6,47 +6,80 @@ use super::build::ColumnBuilder;
 use super::vectors::holds;
 use super::{align, cell, ids, layout};
 use crate::error::{Error, Result};
-use crate::types::{AttrId, AttributeType, NamespaceSchema, Value};
+use crate::types::{AttrId, AttributeType, NamespaceSchema, ScalarType, Value};
 
-/// A cast from a list attribute to a vector attribute of the same name.
+/// A cast from an attribute to a new one of the same name.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Cast {
     /// The shared name.
     pub name: String,
-    /// The list attribute.
+    /// The attribute that is replaced.
     pub from: AttrId,
-    /// The vector attribute.
+    /// The attribute that replaces it.
     pub to: AttrId,
 }
 
-/// Aligns rows to `schema` and fills each cast's vector column from its list column.
+/// The float type to which an integer type can be widened.
+pub fn widened(kind: AttributeType) -> Option<AttributeType> {
+    match kind {
+        AttributeType::Scalar(ScalarType::Int) => Some(AttributeType::Scalar(ScalarType::Float)),
+        AttributeType::Array(ScalarType::Int) => Some(AttributeType::Array(ScalarType::Float)),
+        _ => None,
+    }
+}
+
+/// Whether an integer keeps all its digits as a float.
+pub fn is_exact(integer: i64) -> bool {
+    integer.unsigned_abs() <= 1 << f64::MANTISSA_DIGITS
+}
+
+/// Aligns rows to `schema` and fills each cast's new column from its old one.
 ///
-/// Errors: `InvalidRequest` naming the first row whose list is missing or not a valid vector; `Internal` if `schema`
-/// lacks a cast's target.
+/// Errors: `InvalidRequest` naming the first row whose list is missing or not a valid vector, or whose integer is no exact
+/// float; `Internal` if `schema` lacks a cast's target.
 pub fn cast(rows: &RecordBatch, casts: &[Cast], schema: &NamespaceSchema) -> Result<RecordBatch> {
     let aligned = align(rows, schema)?;
     let mut columns = aligned.columns().to_vec();
     for cast in casts {
-        let broken = || Error::internal(format!("no vectors for the lists of `{}`", cast.name));
+        let broken = || Error::internal(format!("no column for the cast of `{}`", cast.name));
         let kind = schema.by_id(cast.to).ok_or_else(broken)?.kind;
         let at = aligned.schema_ref().index_of(&layout::column_name(cast.to));
         let column = at.ok().and_then(|at| columns.get_mut(at));
-        let mut vectors = ColumnBuilder::new(kind, rows.num_rows());
+        let mut values = ColumnBuilder::new(kind, rows.num_rows());
         for row in 0..rows.num_rows() {
-            let list = cell::value_at(rows, cast.from, row);
-            let vector = vector_of(kind, &list).map_err(|found| {
+            let old = cell::value_at(rows, cast.from, row);
+            let new = if kind.is_vector() {
+                vector_of(kind, &old)
+                    .map_err(|found| format!("a vector: expected {kind}, found {found}"))
+            } else {
+                floats_of(&old)
+                    .map_err(|found| format!("{kind}: expected integers up to 2^53, found {found}"))
+            };
+            let new = new.map_err(|why| {
                 let id = ids::id_at(layout::id_column(rows), row);
                 Error::invalid(format!(
-                    "document `{id}`: attribute `{}` cannot become a vector: expected {kind}, found {found}",
+                    "document `{id}`: attribute `{}` cannot become {why}",
                     cast.name
                 ))
             })?;
-            vectors.push(&vector)?;
+            values.push(&new)?;
         }
-        *column.ok_or_else(broken)? = vectors.finish()?;
+        *column.ok_or_else(broken)? = values.finish()?;
     }
     RecordBatch::try_new(aligned.schema(), columns)
-        .map_err(|error| Error::internal("cannot cast lists to vectors").with_source(error))
+        .map_err(|error| Error::internal("cannot cast attributes").with_source(error))
+}
+
+/// Converts an integer or a list of them. Errors: the first integer that would lose digits.
+pub fn floats_of(value: &Value) -> Result<Value, i64> {
+    match value {
+        Value::Int(integer) if is_exact(*integer) => Ok(Value::Float(*integer as f64)),
+        Value::Int(integer) => Err(*integer),
+        Value::Array(items) => Ok(Value::Array(
+            items.iter().map(floats_of).collect::<Result<_, _>>()?,
+        )),
+        other => Ok(other.clone()),
+    }
 }
 
 /// Converts a list to a vector. Errors: a description of the offending value.

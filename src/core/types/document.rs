@@ -211,7 +211,8 @@ pub struct WriteBatch {
     pub is_derived: bool,
     /// Schema declarations.
     pub schema: Option<SchemaSpec>,
-    /// Whether number lists that `schema` declares as vectors are cast, in all documents that `patch_by_filter` matches.
+    /// Whether number lists that `schema` declares as vectors, and integers that it declares as floats, are cast. Needs a
+    /// `patch_by_filter`, which then selects the documents to rewrite.
     pub casts_lists: bool,
     /// `distance_metric`.
     pub distance_metric: Option<DistanceMetric>,

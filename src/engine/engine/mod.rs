@@ -19,6 +19,7 @@ mod tenancy;
 #[cfg(test)]
 mod tests;
 mod watch;
+mod widen;
 
 use std::sync::Arc;
 
@@ -38,6 +39,7 @@ pub use self::bulk::BulkLoad;
 pub use self::finder::{AttendOutcome, OpenTail, UnflushedTail};
 pub use self::operations::{Operation, OperationOutcome, Report};
 pub use self::watch::Progress;
+pub use self::widen::Widener;
 pub use crate::catalog::ReapReport;
 pub use crate::format::backup::Backup;
 pub use crate::history::backup::{BackupList, BackupReport};

@@ -1,23 +1,24 @@
-//! Casts list attributes to vectors: the commit that changes the schema also rewrites every document.
+//! Casts lists to vectors and integers to floats: the commit that changes the schema also rewrites the documents.
 
 use std::sync::Arc;
 
 use super::{bind, submit};
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::namespace::{Namespace, WriteRequest};
+use crate::types::AttributeType;
 use crate::types::document::{PatchByFilter, WriteBatch, WriteOutcome};
 use crate::types::filter::Filter;
 
-/// Retries a rejected request as a cast if its schema declares a numeric list attribute to be a vector.
+/// Retries a rejected request as a cast if its schema declares a numeric list to be a vector, or an integer to be a float.
 ///
 /// Errors: `refused` for any other request; `InvalidRequest` if the request also writes documents, if the cast exceeds the
-/// patch-by-filter limit, or naming the first document whose list is not a valid vector.
+/// patch-by-filter limit, or naming the first document whose value cannot be cast.
 pub(super) async fn write_with_casts(
     namespace: &Arc<Namespace>,
     request: WriteRequest,
     refused: Error,
 ) -> Result<WriteOutcome> {
-    let Some(name) = list_to_cast(namespace, &request.batch) else {
+    let Some((name, kind)) = first_cast(namespace, &request.batch) else {
         return Err(refused);
     };
     let batch = &request.batch;
@@ -27,7 +28,12 @@ pub(super) async fn write_with_casts(
         || batch.operations.is_some()
     {
         return Err(Error::invalid(format!(
-            "attribute `{name}`: casting lists to vectors needs a request with a `schema` alone: send that first, then the documents"
+            "attribute `{name}`: casting {} needs a request with a `schema` alone: send that first, then the documents",
+            if kind.is_vector() {
+                "lists to vectors"
+            } else {
+                "integers to floats"
+            }
         )));
     }
     let every_document = PatchByFilter {
@@ -47,22 +53,30 @@ pub(super) async fn write_with_casts(
     };
     let written = submit(namespace, request).await;
     written.map_err(|error| match error.code() {
-        Code::ByFilterTooMuch => too_many(namespace, &name),
+        Code::ByFilterTooMuch => too_many(namespace, &name, kind),
         _ => error,
     })
 }
 
-fn list_to_cast(namespace: &Namespace, batch: &WriteBatch) -> Option<String> {
-    let view = namespace.view();
-    let mut lists = bind::lists_to_cast(&view.schema, batch.schema.as_ref()?);
-    lists.next().map(|(name, _)| name.to_owned())
+/// An attribute that the request casts, with its new type.
+fn first_cast(namespace: &Namespace, batch: &WriteBatch) -> Option<(String, AttributeType)> {
+    let (view, spec) = (namespace.view(), batch.schema.as_ref()?);
+    let mut casts =
+        bind::lists_to_cast(&view.schema, spec).chain(bind::integers_to_widen(&view.schema, spec));
+    let (name, _) = casts.next()?;
+    Some((name.to_owned(), spec.attributes.get(name)?.kind))
 }
 
-fn too_many(namespace: &Namespace, name: &str) -> Error {
+fn too_many(namespace: &Namespace, name: &str, kind: AttributeType) -> Error {
     let limits = namespace.shared.options.write_limits;
+    let (values, targets, target) = if kind.is_vector() {
+        ("lists", "vectors", "a vector".to_owned())
+    } else {
+        ("integers", "floats", format!("as {kind}"))
+    };
     let message = format!(
-        "attribute `{name}`: lists of at most {} documents and {} bytes can be cast to vectors: write the documents to a \
-         namespace that declares it a vector",
+        "attribute `{name}`: {values} of at most {} documents and {} bytes can be cast to {targets}: write the documents to a \
+         namespace that declares it {target}",
         limits.patch_by_filter_rows, limits.stored_bytes
     );
     Error::new(ErrorKind::InvalidRequest, Code::ByFilterTooMuch, message)

@@ -19,6 +19,7 @@ mod replace;
 mod stage;
 #[cfg(test)]
 mod tests;
+pub(crate) mod widen;
 
 use std::sync::Arc;
 

@@ -22,9 +22,9 @@ use super::writer::Writer;
 use crate::error::{Code, Error, Result};
 use crate::query::reply::QueryResponse;
 use crate::query::request::QueryRequest;
-use crate::tenancy::existing;
+use crate::tenancy::{check_batch, existing};
 use crate::types::NamespaceName;
-use crate::types::document::{Document, RawValue, WriteOutcome};
+use crate::types::document::{Document, RawValue, WriteBatch, WriteOutcome};
 use crate::types::operation::{DocumentOperation, OperationFailure, OperationKind};
 
 const DEFAULT_NAMESPACE: &str = "default";
@@ -70,11 +70,22 @@ fn all_missing(n_operations: usize) -> WriteOutcome {
     }
 }
 
+/// Commits records. VecStore has one type of number, so a fraction widens an `int` attribute.
+async fn commit(writer: &Writer, tenant: &Tenant, mut batch: WriteBatch) -> Result<WriteOutcome> {
+    // A batch that is refused must not change the schema.
+    check_batch(
+        tenant.quotas(),
+        batch.operations.iter().flatten().count() as u64,
+    )?;
+    batch.author = tenant.author();
+    Box::pin(writer.state.engine.widen_for(tenant.name(), &batch)).await?;
+    writer.commit(tenant, batch).await
+}
+
 /// `POST /v1/upsert`.
 pub(super) async fn upsert(mut writer: Writer, target: Target, sent: Payload) -> Answer {
     let (batch, name) = writer.parse(sent, dto::parse_upsert).await?;
-    match writer
-        .commit(&target.admit(name)?, batch)
+    match commit(&writer, &target.admit(name)?, batch)
         .await?
         .failures
         .pop()
@@ -88,7 +99,7 @@ pub(super) async fn upsert(mut writer: Writer, target: Target, sent: Payload) ->
 pub(super) async fn batch_upsert(mut writer: Writer, target: Target, sent: Payload) -> Answer {
     let (batch, name) = writer.parse(sent, dto::parse_records).await?;
     let labels = labels(&batch);
-    let outcome = existing(writer.commit(&target.admit(name)?, batch).await)?.unwrap_or_default();
+    let outcome = existing(commit(&writer, &target.admit(name)?, batch).await)?.unwrap_or_default();
     let errors = outcome.failures.into_iter().filter_map(|(index, failure)| {
         let (kind, id) = labels.get(index)?;
         Some(format!("{id}: {}", failure.into_error(*kind, id).message()))
@@ -107,7 +118,7 @@ pub(super) async fn batch_execute(
 ) -> Answer<Json<BatchReply>> {
     let (batch, name) = writer.parse(sent, dto::parse_operations).await?;
     let labels = labels(&batch);
-    let outcome = existing(writer.commit(&target.admit(name)?, batch).await)?
+    let outcome = existing(commit(&writer, &target.admit(name)?, batch).await)?
         .unwrap_or_else(|| all_missing(labels.len()));
     Ok(Json(BatchReply::new(
         &labels,

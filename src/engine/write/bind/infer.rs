@@ -6,6 +6,7 @@ use crate::error::{Error, Fact, Result};
 use crate::rows::raw::{self, Mismatch};
 use crate::types::document::{Document, RawValue};
 use crate::types::{AttributeType, NamespaceSchema, RowSet, ScalarType, VectorElement, schema};
+use crate::write::widen::fractions;
 
 /// The only attribute name that is inferred as a vector.
 pub(super) const VECTOR: &str = "vector";
@@ -163,13 +164,29 @@ pub(super) fn mismatch(
     name: &str,
     found: &Mismatch,
 ) -> Error {
+    let way_out = widening(document, name, found).unwrap_or_default();
     let name: String = name.chars().take(200).collect();
     Error::invalid(format!(
-        "{}: attribute `{name}`: {}",
+        "{}: attribute `{name}`: {}{way_out}",
         place(what, row, document),
         found.describe()
     ))
     .with_fact(Fact::Row(row))
+}
+
+/// Names the schema change that admits a fraction to an integer attribute.
+fn widening(document: &Document, name: &str, found: &Mismatch) -> Option<String> {
+    let (_, value) = document.attributes.iter().find(|(own, _)| &**own == name)?;
+    let kind = match raw::list_len(value) {
+        Some(_) => "[]float",
+        None => "float",
+    };
+    let is_fraction =
+        found.expected.starts_with(ScalarType::Int.name()) && fractions(document).contains(name);
+    is_fraction.then(|| {
+        let schema = serde_json::json!({ name: kind });
+        format!(": to store fractions, first send a write with only \"schema\": {schema}")
+    })
 }
 
 /// Names a row by index and id.

@@ -15,6 +15,7 @@ use arrow_array::RecordBatch;
 
 pub use condition::BoundCondition;
 pub(crate) use nested::check_paths;
+pub(super) use schema::integers_to_widen;
 pub use schema::{bind_schema, lists_to_cast};
 pub(super) use validator::Validator;
 
@@ -46,7 +47,7 @@ pub struct BoundWrite {
     pub delete_filter: Option<BoundFilter>,
     /// The filter of documents to patch, and the patch to apply.
     pub patch_filter: Option<(BoundFilter, BoundPatches)>,
-    /// List attributes to cast to vectors in the patched documents.
+    /// Attributes to cast in the patched documents.
     pub casts: Vec<Cast>,
     /// The condition on upserts.
     pub upsert_condition: Option<BoundCondition>,
@@ -107,7 +108,11 @@ pub fn bind(current: &NamespaceSchema, write: &WriteBatch, now: Timestamp) -> Re
     let delete_filter = delete_filter.map(|delete| filter::bind(&delete.filter, &grown));
     let patch_filter = match (&write.patch_by_filter, &by_filter) {
         (Some(patch), Some(document)) => {
-            let filter = filter::bind(&patch.filter, &grown)?;
+            let filter = if write.casts_lists {
+                schema::documents_to_cast(&grown, &casts)
+            } else {
+                filter::bind(&patch.filter, &grown)?
+            };
             let documents = std::slice::from_ref(document);
             let placeholder = vec![DocId::Uint(0)];
             let patch = bind_patches(&grown, PATCH_BY_FILTER, documents, placeholder)?;
@@ -187,7 +192,8 @@ fn check_parts(write: &WriteBatch) -> Result<()> {
 
 fn casts(current: &NamespaceSchema, grown: &NamespaceSchema, write: &WriteBatch) -> Vec<Cast> {
     let spec = write.schema.iter().filter(|_| write.casts_lists);
-    let lists = spec.flat_map(|spec| schema::lists_to_cast(current, spec));
+    let lists =
+        spec.flat_map(|spec| lists_to_cast(current, spec).chain(integers_to_widen(current, spec)));
     let cast = |(name, from): (&str, AttrId)| {
         Some(Cast {
             name: name.to_owned(),

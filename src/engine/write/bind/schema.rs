@@ -2,6 +2,8 @@
 
 use super::nested;
 use crate::error::{Error, Result};
+use crate::filter::BoundFilter;
+use crate::rows::cast::{Cast, widened};
 use crate::types::document::{AttributeSpec, SchemaSpec};
 use crate::types::{
     AttrId, AttributeSchema, AttributeType, DistanceMetric, FullText, NamespaceSchema, ScalarType,
@@ -41,8 +43,34 @@ pub fn lists_to_cast<'a>(
     })
 }
 
+/// Integer attributes that a request declares to be floats, and does not drop.
+pub(crate) fn integers_to_widen<'a>(
+    current: &'a NamespaceSchema,
+    spec: &'a SchemaSpec,
+) -> impl Iterator<Item = (&'a str, AttrId)> {
+    spec.attributes.iter().filter_map(|(name, declared)| {
+        let known = current.get(name)?;
+        let is_dropped = spec
+            .drops
+            .iter()
+            .any(|path| current.nesting.covers(path, name));
+        (widened(known.kind) == Some(declared.kind) && !is_dropped)
+            .then_some((name.as_str(), known.id))
+    })
+}
+
+/// The documents that casts rewrite: all need a vector, but only those with an integer need a float.
+pub(super) fn documents_to_cast(grown: &NamespaceSchema, casts: &[Cast]) -> BoundFilter {
+    let is_vector = |cast: &Cast| grown.by_id(cast.to).is_some_and(|to| to.kind.is_vector());
+    if casts.iter().any(is_vector) {
+        return BoundFilter::And(Vec::new());
+    }
+    let has_value = |cast: &Cast| BoundFilter::Not(Box::new(BoundFilter::Missing(cast.from)));
+    BoundFilter::Or(casts.iter().map(has_value).collect())
+}
+
 /// Applies all declarations except the metric, which is deferred until all vectors are known. `casts`: whether vectors may
-/// replace list attributes.
+/// replace list attributes, and floats integers.
 pub(super) fn declare(
     current: &NamespaceSchema,
     spec: Option<&SchemaSpec>,
@@ -67,6 +95,12 @@ pub(super) fn declare(
     }
     for (name, _) in lists_to_cast(current, spec).filter(|_| casts) {
         grown.attributes.remove(name);
+    }
+    for (name, _) in integers_to_widen(current, spec).filter(|_| casts) {
+        // Stored columns keep their type, so the floats get a new id.
+        if let Some(old) = grown.attributes.remove(name) {
+            grown.add(name, spec.attributes[name].kind, old.filterable)?;
+        }
     }
     // Copied and inferred schemas mention the expiry, whose type is fixed.
     for (name, attribute) in spec

@@ -21,6 +21,18 @@ pub(super) struct Column {
     pub(super) kind: Kind,
 }
 
+impl Column {
+    /// Parses a fraction in a column of integers, for which the load may widen the attribute.
+    pub(super) fn fraction(&self, cell: &str, style: Style, separator: u8) -> Option<RawValue> {
+        let [point, comma] = Style::BOTH.map(|style| cell::number(cell.trim(), style));
+        // Integers are no evidence for the decimal separator: `1.500` may be 1500.
+        let is_ambiguous = separator == b';' && point.zip(comma).is_some_and(|(a, b)| a != b);
+        let number = cell::number(cell.trim(), style)?;
+        let is_fraction = matches!(number, RawValue::Float(value) if value.fract() != 0.0);
+        (self.kind == Kind::Int && !self.is_id && is_fraction && !is_ambiguous).then_some(number)
+    }
+}
+
 /// The cell type of a column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {

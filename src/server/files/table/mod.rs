@@ -161,7 +161,7 @@ impl Table {
 
     /// The names of the columns.
     fn names(&self, header: &Row, rows: &[Row]) -> Result<Vec<Heading>> {
-        let trimmed = |at: usize| header.cell(at).trim();
+        let trimmed = |at: usize| cell::text(header.cell(at).trim());
         let n_columns = header.record.len();
         let found: Vec<&str> = (0..n_columns).map(trimmed).collect();
         let place = format!("line {}", header.line);
@@ -249,7 +249,9 @@ fn document(layout: &Layout, row: &Row, number: u64) -> std::result::Result<Docu
             true => row.cell(at).trim_start(),
             false => row.cell(at),
         };
-        let value = column.kind.read(text, layout.style).ok_or_else(|| {
+        let value = column.kind.read(text, layout.style);
+        let value = value.or_else(|| column.fraction(text, layout.style, layout.separator));
+        let value = value.ok_or_else(|| {
             format!(
                 "column `{}`: expected {}, found `{}`",
                 column.name,

@@ -25,7 +25,7 @@ use super::error::Problem;
 use super::extension::Parameters;
 use super::extract::{StartTime, half_digest, idempotency_text};
 use super::tenant::Tenant;
-use crate::engine::{BulkLoad, IdempotencyKey};
+use crate::engine::{BulkLoad, IdempotencyKey, Widener};
 use crate::error::{Error, ErrorKind, Fact, Result};
 use crate::files::plan::plan;
 use crate::files::{Failure, Piece};
@@ -75,6 +75,7 @@ pub(super) async fn load(
     let mut loading = Loader {
         state: &state,
         writer: BulkLoad::new(&state.engine, tenant.name()),
+        widener: Widener::new(&state.engine, tenant.name(), &options.schema),
         options: &options,
         schema,
         began_at: seq,
@@ -98,6 +99,7 @@ pub(super) async fn load(
     let flushed = loading.writer.flush().await.map_err(LoadError::from);
     loading.count_commits();
     let mut report = loading.report;
+    report.notes.extend(loading.widener.notes());
     report.duration_ms = started.elapsed_ms(&state);
     match flushed.and(ended) {
         Ok(()) => Ok(Json(LoadReply::Report(report)).into_response()),
@@ -136,6 +138,7 @@ impl From<LoadError> for Problem {
 struct Loader<'a> {
     state: &'a AppState,
     writer: BulkLoad,
+    widener: Widener,
     options: &'a LoadOptions,
     /// The schema before the load.
     schema: NamespaceSchema,
@@ -280,7 +283,7 @@ impl Loader<'_> {
             author: self.tenant.author(),
             ..declared.clone()
         });
-        let written = self.writer.write(&batch, key).await;
+        let written = self.widener.write(&mut self.writer, &batch, key).await;
         self.count_commits();
         if written.is_err() {
             documents.splice(..0, Arc::unwrap_or_clone(batch).upserts);

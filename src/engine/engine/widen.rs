@@ -1,0 +1,152 @@
+//! Widens `int` attributes to `float` for writers that have no schema of their own: imports and records.
+//!
+//! A widening is an ordinary schema change, committed ahead of the documents that need it.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::{BulkLoad, Engine};
+use crate::error::{Error, ErrorKind, Fact, Result};
+use crate::namespace::IdempotencyKey;
+use crate::types::document::{SchemaSpec, WriteBatch};
+use crate::types::operation::OperationKind;
+use crate::types::{NamespaceName, limits};
+use crate::write::widen::{self, fractions, inexact_integers};
+
+impl Engine {
+    /// Widens the `int` attributes to which the valid operations of `batch` give fractions. If that is impossible, those
+    /// operations will fail.
+    ///
+    /// Errors and cancel safety: as `write`, except for `InvalidRequest`.
+    pub async fn widen_for(&self, name: &NamespaceName, batch: &WriteBatch) -> Result<()> {
+        let operations = || batch.operations.iter().flatten();
+        let paths: BTreeSet<String> = operations()
+            .flat_map(|operation| fractions(&operation.document))
+            .collect();
+        if paths.is_empty() || operations().count() > limits::OPERATIONS_MAX {
+            return Ok(());
+        }
+        let Some(namespace) = self.catalog.find(name).await? else {
+            return Ok(());
+        };
+        let mut view = namespace.view();
+        // Another server may have added the attribute.
+        if paths.iter().any(|path| view.schema.get(path).is_none()) {
+            view = namespace.current_view().await?;
+        }
+        let (mut spec, now) = (SchemaSpec::default(), self.shared.clock.now());
+        for operation in operations() {
+            let is_patch = operation.kind == OperationKind::Patch;
+            let needed = widen::needed(&view.schema, batch, &operation.document, is_patch, now);
+            spec.attributes.extend(needed.attributes);
+        }
+        if !spec.attributes.is_empty() {
+            for path in operations().flat_map(|operation| inexact_integers(&operation.document)) {
+                spec.attributes.remove(&path);
+            }
+        }
+        if spec.attributes.is_empty() {
+            return Ok(());
+        }
+        match self.write(name, change_of(spec, batch), None).await {
+            Err(error) if error.kind() != ErrorKind::InvalidRequest => Err(error),
+            _ => Ok(()),
+        }
+    }
+}
+
+fn change_of(spec: SchemaSpec, cause: &WriteBatch) -> WriteBatch {
+    WriteBatch {
+        schema: Some(spec),
+        author: cause.author.clone(),
+        ..WriteBatch::default()
+    }
+}
+
+/// The widenings of one bulk load.
+#[derive(Debug)]
+pub struct Widener {
+    engine: Engine,
+    name: NamespaceName,
+    /// Attributes that keep their type: the load declared it, or their widening was refused.
+    fixed: BTreeSet<String>,
+    widened: BTreeSet<String>,
+}
+
+impl Widener {
+    /// Begins for a load whose user made these declarations.
+    pub fn new(engine: &Engine, name: &NamespaceName, declared: &SchemaSpec) -> Self {
+        Self {
+            engine: engine.clone(),
+            name: name.clone(),
+            fixed: declared.attributes.keys().cloned().collect(),
+            widened: BTreeSet::new(),
+        }
+    }
+
+    /// A note for the user on each attribute that was widened.
+    pub fn notes(&self) -> impl Iterator<Item = String> {
+        let note = |name| format!("`{name}` was widened from int to float, as it has fractions");
+        self.widened.iter().map(note)
+    }
+
+    /// Writes a batch to `load`, after the widenings that it needs. Errors and cancellation: as [`BulkLoad::write`].
+    pub async fn write(
+        &mut self,
+        load: &mut BulkLoad,
+        batch: &Arc<WriteBatch>,
+        key: Option<IdempotencyKey>,
+    ) -> Result<()> {
+        loop {
+            self.check_exact(batch)?;
+            let Err(refused) = load.write(batch, key).await else {
+                return Ok(());
+            };
+            let Some((row, spec)) = self.remedy(batch, &refused) else {
+                return Err(refused);
+            };
+            load.flush().await?;
+            let names: Vec<String> = spec.attributes.keys().cloned().collect();
+            let change = change_of(spec, batch);
+            match self.engine.write(&self.name, change, None).await {
+                Ok(_) => self.widened.extend(names),
+                Err(error) if error.kind() == ErrorKind::InvalidRequest => {
+                    self.fixed.extend(names);
+                    let message = format!("upsert row {row}: {}", error.message());
+                    return Err(Error::invalid(message).with_fact(Fact::Row(row)));
+                }
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// The row of an error, and the schema change that would admit it.
+    fn remedy(&self, batch: &WriteBatch, refused: &Error) -> Option<(usize, SchemaSpec)> {
+        let row = refused.row()?;
+        let view = self.engine.catalog.get(&self.name)?.view();
+        let (schema, now) = (&view.schema, self.engine.shared.clock.now());
+        let spec = widen::needed(schema, batch, batch.upserts.get(row)?, false, now);
+        let is_open = |name| !self.fixed.contains(name) && !self.widened.contains(name);
+        (!spec.attributes.is_empty() && spec.attributes.keys().all(is_open)).then_some((row, spec))
+    }
+
+    /// Refuses an integer that would have been stored exactly without the widening.
+    fn check_exact(&self, batch: &WriteBatch) -> Result<()> {
+        if self.widened.is_empty() {
+            return Ok(());
+        }
+        for (row, document) in batch.upserts.iter().enumerate() {
+            if let Some(name) = inexact_integers(document)
+                .intersection(&self.widened)
+                .next()
+            {
+                let message = format!(
+                    "upsert row {row}: attribute `{name}`: expected integers up to 2^53, as it also has fractions, found a \
+                     larger one: declare it as `string`, or as `float` to round"
+                );
+                return Err(Error::invalid(message).with_fact(Fact::Row(row)));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,81 @@
+//! Finds the `int` attributes that a document needs as `float`. Pure.
+
+use std::collections::BTreeSet;
+
+use super::bind::Validator;
+use crate::rows::cast::{is_exact, widened};
+use crate::rows::raw;
+use crate::types::document::{AttributeSpec, Document, RawValue, SchemaSpec, WriteBatch};
+use crate::types::{NamespaceSchema, Timestamp};
+
+/// The schema change that admits the fractions of a document of `write`; empty if the document is invalid even then.
+pub(crate) fn needed(
+    schema: &NamespaceSchema,
+    write: &WriteBatch,
+    document: &Document,
+    is_patch: bool,
+    now: Timestamp,
+) -> SchemaSpec {
+    let mut spec = SchemaSpec::default();
+    for path in fractions(document) {
+        if let Some(kind) = schema.get(&path).and_then(|known| widened(known.kind)) {
+            spec.attributes.insert(path, AttributeSpec::plain(kind));
+        }
+    }
+    if spec.attributes.is_empty() {
+        return spec;
+    }
+    let mut wider = schema.clone();
+    for (name, attribute) in &mut wider.attributes {
+        attribute.kind = spec
+            .attributes
+            .get(name)
+            .map_or(attribute.kind, |one| one.kind);
+    }
+    let validated = Validator::new(&wider, write, now).and_then(|mut validator| {
+        let id = raw::lenient_id(schema.id_kind, &document.id)?;
+        validator.validate(&id, document.attributes.clone(), is_patch)
+    });
+    validated.map_or_else(|_| SchemaSpec::default(), |_| spec)
+}
+
+/// The paths at which a document has a number with a fraction.
+pub(crate) fn fractions(document: &Document) -> BTreeSet<String> {
+    paths_where(document, |value| match value {
+        RawValue::Float(number) => number.fract() != 0.0,
+        RawValue::Numbers { values, .. } => values.iter().any(|number| number.fract() != 0.0),
+        _ => false,
+    })
+}
+
+/// The paths at which a document has an integer that a float cannot hold.
+pub(crate) fn inexact_integers(document: &Document) -> BTreeSet<String> {
+    paths_where(document, |value| match value {
+        RawValue::Int(number) => !is_exact(*number),
+        RawValue::Uint(_) => true,
+        _ => false,
+    })
+}
+
+fn paths_where(document: &Document, test: fn(&RawValue) -> bool) -> BTreeSet<String> {
+    let mut found = BTreeSet::new();
+    for (name, value) in &document.attributes {
+        collect(name, value, test, &mut found);
+    }
+    found
+}
+
+/// The parser's limit on depth bounds the recursion.
+fn collect(path: &str, value: &RawValue, test: fn(&RawValue) -> bool, into: &mut BTreeSet<String>) {
+    match value {
+        RawValue::Object(entries) => {
+            for (key, value) in entries {
+                collect(&format!("{path}.{key}"), value, test, into);
+            }
+        }
+        RawValue::Array(items) => items
+            .iter()
+            .for_each(|item| collect(path, item, test, into)),
+        leaf => into.extend(test(leaf).then(|| path.to_owned())),
+    }
+}
