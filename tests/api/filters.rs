@@ -64,6 +64,16 @@ async fn filter_that_cannot_be_answered_is_refused_with_status_and_words() {
             422,
             "expected `max_edit_distance`",
         ),
+        (
+            json!(["s", "Fuzzy", "a", {"max_edit_distance": [{"min_query_chars": 3, "distance": 1}]}]),
+            400,
+            "expected `min_query_chars` of at least 6 for `distance` 1, found 3",
+        ),
+        (
+            json!(["s", "Fuzzy", "a", {"max_edit_distance": [{"min_query_chars": 99, "distance": u64::MAX}]}]),
+            400,
+            "expected `distance` 0 to 2, found 18446744073709551615",
+        ),
         (json!("i = 'x'"), 400, "type mismatch, Eq expects int"),
         (json!("i ="), 422, "at byte 3: expected a value"),
     ] {

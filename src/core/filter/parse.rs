@@ -255,11 +255,16 @@ impl Parser {
                 });
             };
             // Guarantees that at least one trigram survives the edits.
-            if distance > FUZZY_EDITS_MAX || chars < 3 * (distance + 1) {
-                let message = format!(
-                    "`{}`: `max_edit_distance`: expected `distance` 0 to {FUZZY_EDITS_MAX} and `min_query_chars` of 3 (distance + 1) or more, found {distance} and {chars}",
-                    self.path
-                );
+            let least = 3 * (distance.min(FUZZY_EDITS_MAX) + 1);
+            if distance > FUZZY_EDITS_MAX || chars < least {
+                let wrong = if distance > FUZZY_EDITS_MAX {
+                    format!("`distance` 0 to {FUZZY_EDITS_MAX}, found {distance}")
+                } else {
+                    format!(
+                        "`min_query_chars` of at least {least} for `distance` {distance}, found {chars}"
+                    )
+                };
+                let message = format!("`{}`: `max_edit_distance`: expected {wrong}", self.path);
                 return Err(Error::invalid(message).with_fact(Fact::Path(self.path.clone())));
             }
             edits.push((usize::try_from(chars).unwrap_or(usize::MAX), distance as u8));
