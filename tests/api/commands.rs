@@ -174,3 +174,95 @@ fn backup_survives_a_wiped_bucket_and_restores_overwrite_only_on_request() {
         [books.clone(), books]
     );
 }
+
+#[test]
+fn every_command_takes_its_namespace_as_an_argument_or_an_option() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let dir = dir.path();
+    for name in ["a.csv", "b.csv"] {
+        std::fs::write(dir.join(name), "id,title\n1,a pink sky\n").expect("written");
+    }
+    done(dir, &["import", "books", "a.csv"]);
+    for forgetful in [&["import", "a.csv"][..], &["import", "a.csv", "b.csv"]] {
+        let refused = run(dir, forgetful);
+        assert!(
+            refused.status.code() == Some(2)
+                && String::from_utf8_lossy(&refused.stderr).contains("--namespace"),
+            "{refused:?}"
+        );
+    }
+    let rows = done(dir, &["export", "books"]);
+    assert!(rows.contains("pink"), "{rows}");
+    for option in [
+        &["--namespace", "books"][..],
+        &["--namespace=books"],
+        &["-n", "books"],
+    ] {
+        assert_eq!(
+            done(dir, &[&["export", "--format", "ndjson"], option].concat()),
+            rows
+        );
+    }
+    for (command, part) in [
+        (&["query", "sky"][..], "pink"),
+        (&["snapshot", "create", "monday"], "monday"),
+        (&["backup", "create", "night"], "night"),
+        (&["restore", "night", "--target", "again"], "again"),
+        (&["ns", "branch", "draft"], "`draft` from `books`"),
+        (&["fsck", "--sum"], "books"),
+        (&["gc"], "books"),
+        (&["ns", "delete"], "deleted `books`"),
+    ] {
+        let printed = done(dir, &[command, &["--namespace", "books"]].concat());
+        assert!(printed.contains(part), "{command:?}: {printed}");
+    }
+}
+
+#[test]
+fn closed_output_ends_every_command_quietly_and_keeps_its_status() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let dir = dir.path();
+    std::fs::write(dir.join("a.csv"), "id,title\n1,a pink sky\n").expect("written");
+    let closed = || std::io::pipe().expect("a pipe").1;
+    let command = |words: &str| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_elacsym"));
+        command
+            .args(words.split(' '))
+            .args(["--storage-url", "store"])
+            .current_dir(dir);
+        command
+    };
+    let commands = "import t a.csv, doctor, fsck --sum, gc, inspect ns/, inspect STORE, query t, ns list, ns stats t, \
+        snapshot create t, backup create t, admin tiers, admin namespaces show -n t, export t, export t --format csv, \
+        export t --format parquet";
+    for words in commands.split(", ") {
+        let output = command(words).stdout(closed()).output().expect("it starts");
+        let told = String::from_utf8_lossy(&output.stderr);
+        assert!(
+            output.status.success() && (told.is_empty() || words.starts_with("import")),
+            "{words}: {told}"
+        );
+    }
+    for (words, code) in [
+        ("import t a.csv", 0),
+        ("export t -o t.csv", 0),
+        ("export missing", 1),
+    ] {
+        let status = command(words).stdout(closed()).stderr(closed()).status();
+        assert_eq!(status.expect("it starts").code(), Some(code), "{words}");
+    }
+}
+
+#[test]
+fn name_that_looks_like_a_formula_is_escaped_in_a_csv_header_and_imported_again() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let dir = dir.path();
+    let row = json!({"id": 1, "=2+2": 1, "+a": 2, "-b": 3, "@c": 4, "'d": 5, "e=": 6});
+    std::fs::write(dir.join("a.ndjson"), row.to_string()).expect("written");
+    done(dir, &["import", "a", "a.ndjson"]);
+    done(dir, &["export", "a", "-o", "a.csv"]);
+    let table = std::fs::read_to_string(dir.join("a.csv")).expect("written");
+    assert_eq!(table.lines().next(), Some("id,''d,'+a,'-b,'=2+2,'@c,e="));
+    done(dir, &["import", "b", "a.csv"]);
+    assert_eq!(done(dir, &["export", "b"]), done(dir, &["export", "a"]));
+}

@@ -50,9 +50,9 @@ pub(super) struct ImportArgs {
     /// Files, directories, patterns such as 'data/*.csv', or - for standard input; files may be compressed (.gz, .zst)
     #[arg(required = true, value_name = "FILE")]
     files: Vec<String>,
-    /// Target namespace; created if it does not exist
+    /// Target namespace; created if it does not exist [default: the first argument, ahead of the files]
     #[arg(long, short)]
-    namespace: String,
+    namespace: Option<String>,
     /// ndjson, json, csv, tsv, parquet, arrow, npy or fvecs [default: from the file extension]
     #[arg(long)]
     format: Option<String>,
@@ -109,9 +109,9 @@ struct Input {
 
 /// Imports files in order. Errors: stops at the first file that fails; earlier files stay imported.
 pub(super) fn import(args: &ImportArgs) -> Result<()> {
-    let name = NamespaceName::parse(&args.namespace)?;
+    let (name, files) = namespace_and_files(args)?;
     let mut inputs = Vec::new();
-    for file in &args.files {
+    for file in files {
         for path in found(file)? {
             inputs.push(input(path, args.format.as_deref())?);
         }
@@ -122,6 +122,21 @@ pub(super) fn import(args: &ImportArgs) -> Result<()> {
         }
         Ok(())
     })
+}
+
+/// Errors: `InvalidRequest` without `--namespace` if the first argument may be meant as a file.
+fn namespace_and_files(args: &ImportArgs) -> Result<(NamespaceName, &[String])> {
+    let may_be_file =
+        |word: &str| word == "-" || ending(word.as_ref()).is_some() || Path::new(word).exists();
+    match (&args.namespace, args.files.as_slice()) {
+        (Some(name), files) => Ok((NamespaceName::parse(name)?, files)),
+        (None, [name, files @ ..]) if !files.is_empty() && !may_be_file(name) => {
+            Ok((NamespaceName::parse(name)?, files))
+        }
+        (None, _) => Err(Error::invalid(
+            "expected a namespace and files: pass --namespace NAME, or a first argument that names no file",
+        )),
+    }
 }
 
 /// Expands an argument to file paths. Errors: `NotFound`.
@@ -189,6 +204,18 @@ fn input(path: PathBuf, format: Option<&str>) -> Result<Input> {
 }
 
 async fn open(path: &Path) -> Result<File> {
+    #[cfg(windows)]
+    if path == Path::new(STDIN) {
+        use std::io::Seek;
+        use std::os::windows::io::AsHandle;
+        let handle = std::io::stdin().as_handle().try_clone_to_owned();
+        let mut file = std::fs::File::from(handle.map_err(|error| unreadable(path, error))?);
+        // A retry reads a redirected file from its start.
+        if file.metadata().is_ok_and(|facts| facts.is_file()) {
+            file.rewind().map_err(|error| unreadable(path, error))?;
+        }
+        return Ok(File::from_std(file));
+    }
     let file = File::open(path).await;
     file.map_err(|error| unreadable(path, error))
 }

@@ -2,7 +2,12 @@
 //!
 //! Read `serve.rs` first.
 
+// First, so that its macros are in scope in all commands.
+#[macro_use]
+mod output;
+
 mod admin;
+mod arguments;
 mod client;
 mod demo;
 mod doctor;
@@ -21,7 +26,7 @@ mod wire;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use clap::{Args, Parser, Subcommand};
+use clap::{Args, CommandFactory, Parser, Subcommand};
 
 use crate::config::{self, Settings};
 use crate::error::{Code, Error, Result};
@@ -29,6 +34,9 @@ use crate::error::{Code, Error, Result};
 /// A search engine whose only shared state is an object store.
 #[derive(Debug, Parser)]
 #[command(name = "elacsym", version, about, propagate_version = true)]
+#[command(
+    after_help = "Commands take their namespace as the first argument, or as --namespace NAME (-n)."
+)]
 struct Cli {
     #[command(subcommand)]
     command: Command,
@@ -157,7 +165,8 @@ impl SettingsArgs {
 
 /// Runs the CLI. Exit codes: 0 success, 1 failure, 2 invalid usage or settings.
 pub fn run() -> ExitCode {
-    let cli = Cli::parse();
+    let words = std::env::args_os().collect();
+    let cli = Cli::parse_from(arguments::with_positional_namespace(&Cli::command(), words));
     let outcome = match &cli.command {
         Command::Serve(args) => args
             .settings
@@ -195,7 +204,7 @@ pub fn run() -> ExitCode {
             .load(&[])
             .and_then(|settings| health::health(&settings)),
     };
-    match outcome {
+    match outcome.and_then(|()| output::check()) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("elacsym: {}", error.chain());

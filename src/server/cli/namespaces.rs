@@ -1,7 +1,5 @@
 //! `elacsym ns` and `elacsym query`: manage and search namespaces from a terminal.
 
-use std::io::Write;
-
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
@@ -196,5 +194,5 @@ async fn search(client: &Client, name: &NamespaceName, args: &QueryArgs) -> Resu
 
 /// Prints a line, ignoring a closed pipe.
 pub(super) fn print(line: &str) {
-    let _ = writeln!(std::io::stdout().lock(), "{line}");
+    println!("{line}");
 }

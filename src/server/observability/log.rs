@@ -49,6 +49,8 @@ where
     let lines = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_writer(writer)
+        // The report of a failed write would panic on a closed pipe.
+        .log_internal_errors(false)
         .with_ansi(colours);
     Ok(match settings.format {
         LogFormat::Text => Box::new(lines.finish().with(foyer_rate_limit())),

@@ -11,6 +11,7 @@ use serde_json::{Map, Value, json};
 
 use super::client::{Client, TargetArgs, with_client};
 use super::import::SCHEMA_SUFFIX;
+use super::output::{Stdout, is_closed};
 use crate::error::{Error, Fact, Result};
 use crate::files::table::cell_text;
 use crate::types::NamespaceName;
@@ -50,7 +51,11 @@ enum ExportWriter {
 /// Writes a namespace to a file. Errors: the server's error; `Unavailable` if the file cannot be written.
 pub(super) fn export(args: &ExportArgs) -> Result<()> {
     let name = NamespaceName::parse(&args.namespace)?;
-    let n_rows = with_client(&args.target, async |client| all(client, &name, args).await)?;
+    let n_rows = match with_client(&args.target, async |client| all(client, &name, args).await) {
+        // The reader has all that it wants.
+        Err(_) if is_closed() => return Ok(()),
+        exported => exported?,
+    };
     if let Some(path) = &args.output {
         eprintln!(
             "exported {n_rows} documents from `{name}` to {}",
@@ -117,7 +122,7 @@ fn output(args: &ExportArgs, schema: &Map<String, Value>) -> Result<ExportWriter
     let format = args.format.as_deref().or(ending).unwrap_or("ndjson");
     let open = || -> Result<Out> {
         Ok(match &args.output {
-            None => Box::new(std::io::stdout()),
+            None => Box::new(Stdout),
             Some(path) => {
                 let file = File::create(path).map_err(|error| unwritable(path, error))?;
                 Box::new(BufWriter::new(file))
@@ -132,7 +137,8 @@ fn output(args: &ExportArgs, schema: &Map<String, Value>) -> Result<ExportWriter
                 .chain(schema.keys().filter(|name| *name != "id").cloned())
                 .collect();
             let mut writer = Box::new(csv::Writer::from_writer(open()?));
-            writer.write_record(&columns).map_err(broken)?;
+            let names = columns.iter().map(|name| cell_text(name).into_owned());
+            writer.write_record(names).map_err(broken)?;
             Ok(ExportWriter::Table { writer, columns })
         }
         "parquet" => Ok(ExportWriter::Parquet(Box::new(ParquetFile::new(
