@@ -1,8 +1,9 @@
 //! Faults in a live cache directory must cause neither wrong results nor failed queries.
 
 use std::fs::{self, File};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
+use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
@@ -13,7 +14,7 @@ use tempfile::TempDir;
 use crate::client::Client;
 use crate::full::Disk;
 use crate::server::{Process, Server, sleep};
-use crate::unwritable::{files, large_row};
+use crate::unwritable::{can_run, files, large_row};
 
 const NAMESPACE: &str = "cached";
 /// Twice the smallest memory cache, so that the disk cache is used.
@@ -139,4 +140,41 @@ fn cache_folder_on_a_disk_that_is_full_then_read_only_costs_no_answer() {
     disk.remount("ro");
     let server = serve(&wrapper, directory.path(), &disk.path().join("cache"));
     read_while(&server, &texts, || ());
+}
+
+#[test]
+fn cache_folder_is_filled_again_once_writes_succeed_again() {
+    // A limit on the size of files stands in for a full disk. The signal that would end the process is ignored.
+    let wrapper = ["sh", "-c", "trap '' XFSZ; echo $$ > pid; exec \"$@\"", "sh"];
+    if !can_run("cache_folder_is_filled_again", &["prlimit"]) {
+        return;
+    }
+    let directory = TempDir::new().expect("a directory");
+    let texts = bucket(directory.path());
+    let folder = directory.path().join("cache");
+    let server = serve(&wrapper, directory.path(), &folder);
+    let pid = fs::read_to_string(directory.path().join("pid")).expect("written");
+    let limit = |bytes: &str| {
+        let arguments = ["--pid", pid.trim(), &format!("--fsize={bytes}:")];
+        let status = Command::new("prlimit").args(arguments).status();
+        assert!(status.expect("it starts").success());
+    };
+    limit("65536");
+    read_while(&server, &texts, || ());
+    limit("unlimited");
+    let used_bytes = || {
+        let sizes = files(&folder.join("v1/others")).into_iter();
+        let blocks = sizes.filter_map(|(path, _)| Some(fs::metadata(path).ok()?.blocks()));
+        512 * blocks.sum::<u64>()
+    };
+    let is_filled = (0..60).any(|_| {
+        read_while(&server, &texts, || ());
+        sleep(Duration::from_millis(500));
+        used_bytes() > 8 << 20
+    });
+    assert!(is_filled, "{} bytes", used_bytes());
+    let before = found_on_disk(&server);
+    read_while(&server, &texts, || ());
+    assert!(found_on_disk(&server) > before);
+    assert!(server.terminate().success());
 }

@@ -7,18 +7,18 @@ use std::fs::{File, TryLockError};
 use std::io::{ErrorKind, Read, Write};
 use std::panic::AssertUnwindSafe;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use foyer::{
-    BlockEngineConfig, Code, DeviceBuilder, FsDeviceBuilder, HybridCache, HybridCachePolicy, Load,
-    PsyncIoEngineConfig,
-};
+use foyer::{Code, Load};
 use futures::FutureExt;
 
 use super::PartKey;
 use super::disk::{Disk, StoredPart};
+use super::partition::{Layout, Partition};
 use crate::error::{Error, Result};
+use crate::runtime::tasks::Tasks;
 
 /// Subdirectory for the current format. A new format needs a new name.
 const FORMAT: &str = "v1";
@@ -29,28 +29,22 @@ const SHARE: u64 = 8;
 /// The size to which foyer aligns each part, bytes.
 const PAGE_BYTES: usize = 4 << 10;
 
-/// Minimum and maximum size of foyer's eviction unit, bytes. No part is larger than a unit.
-const UNIT_BYTES: (u64, u64) = (8 << 20, 64 << 20);
-
-/// Target number of eviction units per partition.
-const UNITS: u64 = 32;
-
 /// Write buffer size, bytes. Writes are dropped while it is full.
 const BUFFER_BYTES: usize = 16 << 20;
 /// Write buffer size for parts smaller than a page, bytes.
 const SMALL_BUFFER_BYTES: usize = 4 << 20;
 
-type Partition = HybridCache<PartKey, StoredPart>;
-
 /// A disk cache in a local directory.
 pub struct CacheFolder {
     path: PathBuf,
     /// Parts that every query needs, isolated so that other parts cannot evict them.
-    sources: Partition,
+    sources: Arc<Partition>,
     /// Small parts, such as single-row vectors. Each part costs about 50 bytes of memory, so these must not crowd out the rest.
-    small: Partition,
-    others: Partition,
+    small: Arc<Partition>,
+    others: Arc<Partition>,
     bytes: u64,
+    /// The tasks that watch the partitions, which end when this is dropped.
+    _supervisors: Tasks,
     /// Held while the directory is in use.
     _lock: File,
 }
@@ -62,10 +56,19 @@ impl CacheFolder {
     pub async fn open(path: &Path, bytes: u64) -> Result<Self> {
         let lock = lock(path)?;
         let share_bytes = bytes / SHARE;
+        let supervisors = Tasks::default();
         let partition = async |name, bytes, buffer_bytes| {
             let folder = path.join(FORMAT).join(name);
-            let opened = open_partition(&folder, bytes, buffer_bytes).await;
-            opened.map_err(|error| unusable(path, &error))
+            let opened = Partition::open(Layout {
+                folder,
+                bytes,
+                buffer_bytes,
+            })
+            .await;
+            let partition = Arc::new(opened.map_err(|error| unusable(path, &error))?);
+            let watched = Arc::clone(&partition);
+            supervisors.spawn(async move { watched.supervise().await });
+            Ok::<_, Error>(partition)
         };
         Ok(Self {
             sources: partition("sources", share_bytes, BUFFER_BYTES).await?,
@@ -73,15 +76,16 @@ impl CacheFolder {
             others: partition("others", bytes - 2 * share_bytes, BUFFER_BYTES).await?,
             path: path.to_owned(),
             bytes,
+            _supervisors: supervisors,
             _lock: lock,
         })
     }
 
     /// Returns the partition that may contain a part.
-    fn holder(&self, key: &PartKey) -> Option<&Partition> {
+    fn holder(&self, key: &PartKey) -> Option<&Arc<Partition>> {
         let partitions = [&self.sources, &self.small, &self.others];
         let mut partitions = partitions.into_iter();
-        partitions.find(|partition| partition.storage().may_contains(key))
+        partitions.find(|partition| partition.may_have(key))
     }
 }
 
@@ -105,31 +109,6 @@ fn unusable(path: &Path, reason: &dyn fmt::Display) -> Error {
     ))
 }
 
-async fn open_partition(
-    folder: &Path,
-    bytes: u64,
-    buffer_bytes: usize,
-) -> foyer::Result<Partition> {
-    let size = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);
-    let unit_bytes = (bytes / UNITS).clamp(UNIT_BYTES.0, UNIT_BYTES.1);
-    let device = FsDeviceBuilder::new(folder).with_capacity(size(bytes));
-    let engine = BlockEngineConfig::new(device.build()?)
-        .with_block_size(size(unit_bytes))
-        .with_buffer_pool_size(buffer_bytes)
-        .with_submit_queue_size_threshold(buffer_bytes);
-    // foyer requires a memory tier. Keep it empty, since ours sits in front.
-    HybridCache::builder()
-        .with_name("elacsym")
-        .with_policy(HybridCachePolicy::WriteOnInsertion)
-        .memory(1)
-        .with_shards(1)
-        .storage()
-        .with_io_engine_config(PsyncIoEngineConfig::new())
-        .with_engine_config(engine)
-        .build()
-        .await
-}
-
 #[async_trait]
 impl Disk for CacheFolder {
     fn capacity_bytes(&self) -> u64 {
@@ -141,7 +120,8 @@ impl Disk for CacheFolder {
     }
 
     async fn get(&self, key: &PartKey) -> Option<StoredPart> {
-        match self.holder(key)?.storage().load(key).await {
+        let cache = self.holder(key)?.cache();
+        match cache.storage().load(key).await {
             Ok(Load::Entry { value, .. }) => Some(value),
             Ok(Load::Piece { piece, .. }) => Some(piece.value().clone()),
             // foyer has logged the error.
@@ -155,13 +135,13 @@ impl Disk for CacheFolder {
             0..PAGE_BYTES => &self.small,
             _ => &self.others,
         };
-        drop(partition.storage_writer(key).insert(part));
+        partition.put(key, part);
     }
 
     async fn written(&self) {
         for partition in [&self.sources, &self.small, &self.others] {
             // foyer 0.22 panics here if its files could not grow on a full disk. That must not bring down the server.
-            let written = AssertUnwindSafe(async { partition.storage().wait().await });
+            let written = AssertUnwindSafe(async { partition.cache().storage().wait().await });
             if written.catch_unwind().await.is_err() {
                 tracing::warn!(folder = %self.path.display(), "pending disk cache writes did not complete");
             }

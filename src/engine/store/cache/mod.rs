@@ -32,6 +32,8 @@ mod flight;
 #[cfg(feature = "disk-cache")]
 mod folder;
 mod memory;
+#[cfg(feature = "disk-cache")]
+mod partition;
 mod pieces;
 mod presence;
 mod share;
