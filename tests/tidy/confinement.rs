@@ -72,7 +72,7 @@ const UNSAFE_FOLDERS: &[&str] = &["src/core/vector/kernel/"];
 const UNSAFE_FILES: &[(&str, &str)] = &[
     (
         "src/engine/runtime/allocator.rs",
-        "calls mimalloc and `madvise`",
+        "calls mimalloc, `madvise` and `sysconf`",
     ),
     (
         "src/engine/runtime/scheduler.rs",

@@ -1,4 +1,4 @@
-//! Allocator tuning: an early purge for bulk loads, and huge pages for long-lived indexes.
+//! Allocator tuning: an early purge for bulk loads, and huge pages for long-lived indexes. Also the size of the memory.
 #![allow(unsafe_code)]
 
 /// Returns mimalloc's freed memory to the OS at once. By itself mimalloc keeps it for a second, which saves page faults but nearly
@@ -39,6 +39,18 @@ pub fn use_huge_pages(array: &[u8]) {
 /// Does nothing: only Linux has transparent huge pages.
 #[cfg(not(target_os = "linux"))]
 pub fn use_huge_pages(_array: &[u8]) {}
+
+/// The machine's memory in bytes, if the system reports it.
+pub(super) fn physical_bytes() -> Option<u64> {
+    #[cfg(any(target_os = "linux", target_os = "macos", target_os = "freebsd"))]
+    {
+        // SAFETY: `sysconf` takes no pointer and changes nothing.
+        let value = |name| u64::try_from(unsafe { libc::sysconf(name) }).ok();
+        value(libc::_SC_PHYS_PAGES)?.checked_mul(value(libc::_SC_PAGESIZE)?)
+    }
+    #[cfg(not(any(target_os = "linux", target_os = "macos", target_os = "freebsd")))]
+    None
+}
 
 #[cfg(test)]
 mod tests {

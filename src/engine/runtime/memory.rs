@@ -1,26 +1,56 @@
 //! Detects the memory size, from which settings left at 0 are derived.
 
 use std::path::Path;
+use std::sync::OnceLock;
+
+use super::allocator;
 
 /// Assumed if the operating system reports no size, bytes.
 const FALLBACK_BYTES: u64 = 4 << 30;
 
-/// Returns the memory this process may use, bytes: the machine's, or the container's if that is less.
+/// Returns the memory this process may use, bytes: the machine's, or the least limit of its control groups. Logs it once.
 pub fn memory_bytes() -> u64 {
-    memory_bytes_under(Path::new("/"))
+    static BYTES: OnceLock<u64> = OnceLock::new();
+    *BYTES.get_or_init(|| {
+        let (bytes, source) = detect(Path::new("/"), allocator::physical_bytes());
+        tracing::info!(bytes, source, "memory size for default settings");
+        bytes
+    })
 }
 
-fn memory_bytes_under(root: &Path) -> u64 {
-    let read = |path: &str| std::fs::read_to_string(root.join(path)).ok();
-    let machine = read("proc/meminfo").and_then(|text| parse_meminfo(&text));
-    let container = read("sys/fs/cgroup/memory.max")
-        .or_else(|| read("sys/fs/cgroup/memory/memory.limit_in_bytes"))
-        .and_then(|text| text.trim().parse().ok());
-    match (machine, container) {
-        (Some(machine), Some(container)) => container.min(machine),
-        (Some(bytes), None) | (None, Some(bytes)) => bytes,
-        (None, None) => FALLBACK_BYTES,
-    }
+/// Returns the size and its source. `physical` is the machine's, for systems without `/proc`.
+fn detect(root: &Path, physical: Option<u64>) -> (u64, &'static str) {
+    let read = |path: &Path| std::fs::read_to_string(root.join(path)).ok();
+    let machine = read("proc/meminfo".as_ref()).and_then(|text| parse_meminfo(&text));
+    let groups = read("proc/self/cgroup".as_ref()).unwrap_or_default();
+    // Versions 2 and 1. A limit binds all groups below it, and a container may see its own group as the root.
+    let hierarchies = [
+        ("", "sys/fs/cgroup", "memory.max"),
+        ("memory", "sys/fs/cgroup/memory", "memory.limit_in_bytes"),
+    ];
+    let files = hierarchies
+        .into_iter()
+        .flat_map(|(controller, mount, file)| {
+            let own = Path::new(group_of(&groups, controller).unwrap_or_default());
+            own.ancestors()
+                .map(move |group| Path::new(mount).join(group).join(file))
+        });
+    let limits = files.filter_map(|file| read(&file)?.trim().parse().ok());
+    let limits = limits.map(|bytes| (bytes, "cgroup"));
+    let machine = machine.or(physical).map(|bytes| (bytes, "machine"));
+    limits
+        .chain(machine)
+        .min()
+        .unwrap_or((FALLBACK_BYTES, "assumed"))
+}
+
+/// The relative path of the group for a controller, from lines such as `4:cpu,memory:/a/b`.
+fn group_of<'a>(groups: &'a str, controller: &str) -> Option<&'a str> {
+    groups.lines().find_map(|line| {
+        let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
+        let is_it = controllers.split(',').any(|name| name == controller);
+        is_it.then(|| path.trim_start_matches('/'))
+    })
 }
 
 fn parse_meminfo(text: &str) -> Option<u64> {
@@ -43,7 +73,7 @@ mod tests {
             std::fs::create_dir_all(folder).expect("folders");
             std::fs::write(path, text).expect("written");
         }
-        assert_eq!(memory_bytes_under(root.path()), expected, "{files:?}");
+        assert_eq!(detect(root.path(), None).0, expected, "{files:?}");
     }
 
     #[test]
@@ -57,5 +87,39 @@ mod tests {
         let older = "sys/fs/cgroup/memory/memory.limit_in_bytes";
         check(&[machine, (older, "9223372036854771712\n")], 2 << 20);
         check(&[machine, (older, "4096\n")], 4_096);
+    }
+
+    #[test]
+    fn memory_is_the_least_limit_of_the_own_group_and_those_above_it() {
+        let machine = ("proc/meminfo", "MemTotal: 2048 kB\n");
+        let own = ("proc/self/cgroup", "0::/a.slice/b.service\n");
+        let (slice, service) = (
+            "sys/fs/cgroup/a.slice/memory.max",
+            "sys/fs/cgroup/a.slice/b.service/memory.max",
+        );
+        check(&[machine, own, (service, "300\n"), (slice, "max\n")], 300);
+        check(&[machine, own, (service, "300\n"), (slice, "200\n")], 200);
+        check(
+            &[machine, own, ("sys/fs/cgroup/c.slice/memory.max", "1\n")],
+            2 << 20,
+        );
+        check(&[machine, own, ("sys/fs/cgroup/memory.max", "100\n")], 100);
+        let older = ("proc/self/cgroup", "5:cpu:/x\n4:blkio,memory:/a/b\n0::/\n");
+        check(
+            &[
+                machine,
+                older,
+                ("sys/fs/cgroup/memory/a/memory.limit_in_bytes", "400\n"),
+            ],
+            400,
+        );
+    }
+
+    #[cfg(unix)]
+    #[test]
+    fn memory_without_proc_is_what_the_system_reports() {
+        let root = tempfile::tempdir().expect("a temporary folder");
+        let (bytes, source) = detect(root.path(), allocator::physical_bytes());
+        assert!(bytes > 64 << 20 && source == "machine", "{bytes} {source}");
     }
 }
