@@ -286,7 +286,10 @@ pub(super) fn n_cores() -> usize {
 fn lower_priority() {
     // Only Linux has per-thread priorities; elsewhere this would affect the whole process.
     #[cfg(target_os = "linux")]
-    let _ = rustix::process::setpriority_process(None, BACKGROUND_NICENESS);
+    // A privileged process that was started with a lower priority would otherwise raise it.
+    if rustix::process::getpriority_process(None).is_ok_and(|own| own < BACKGROUND_NICENESS) {
+        let _ = rustix::process::setpriority_process(None, BACKGROUND_NICENESS);
+    }
 }
 
 fn panicked(panic: &(dyn Any + Send)) -> Error {
