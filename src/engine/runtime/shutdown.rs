@@ -69,6 +69,29 @@ pub fn listen_for_signals(shutdown: Shutdown) -> Result<impl Future<Output = ()>
     })
 }
 
+/// Installs handlers for Ctrl-C, Ctrl-Break, the console's closing and the system's shutdown; otherwise as on Unix.
+#[cfg(windows)]
+pub fn listen_for_signals(shutdown: Shutdown) -> Result<impl Future<Output = ()> + Send + 'static> {
+    use tokio::signal::windows::{ctrl_break, ctrl_c, ctrl_close, ctrl_shutdown};
+
+    let failed =
+        |error: std::io::Error| Error::internal("cannot listen for Ctrl-C").with_source(error);
+    let mut interrupt = ctrl_c().map_err(failed)?;
+    let mut quit = ctrl_break().map_err(failed)?;
+    let mut close = ctrl_close().map_err(failed)?;
+    let mut terminate = ctrl_shutdown().map_err(failed)?;
+    Ok(async move {
+        tokio::select! {
+            _ = interrupt.recv() => {}
+            _ = quit.recv() => {}
+            _ = close.recv() => {}
+            _ = terminate.recv() => {}
+            () = shutdown.triggered() => {}
+        }
+        shutdown.trigger();
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

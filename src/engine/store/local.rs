@@ -304,9 +304,10 @@ impl Disk {
             let retrying = failpoint::reach(FailPoint::L1);
             self.sync_entries(&folder, retrying).map_err(failed)?;
         }
-        let mut file = match File::open(path) {
+        let mut file = match File::open(&path) {
             Ok(file) => file,
-            Err(error) if is_missing(&error) => {
+            // Windows refuses to open a directory, which is not an object.
+            Err(error) if is_missing(&error) || (cfg!(windows) && path.is_dir()) => {
                 return Ok(GetOutcome::Missing { store_date: None });
             }
             Err(error) => return Err(failed(error)),
@@ -493,8 +494,19 @@ fn make_dir(dir: &Path) -> io::Result<()> {
     }
 }
 
+#[cfg(not(windows))]
 fn sync_dir(dir: &Path) -> io::Result<()> {
     File::open(dir)?.sync_all()
+}
+
+/// Windows opens a directory only with this flag, and flushes it only with write access.
+#[cfg(windows)]
+fn sync_dir(dir: &Path) -> io::Result<()> {
+    use std::os::windows::fs::OpenOptionsExt;
+    const FILE_FLAG_BACKUP_SEMANTICS: u32 = 0x0200_0000;
+    let mut options = OpenOptions::new();
+    options.write(true).custom_flags(FILE_FLAG_BACKUP_SEMANTICS);
+    options.open(dir)?.sync_all()
 }
 
 /// Whether the file is missing or a parent is not a directory.

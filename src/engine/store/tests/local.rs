@@ -127,6 +127,7 @@ async fn local_second_process_sees_the_first_ones_objects() {
     assert_eq!(body(&second, "ns/a/wal/0").await, Some(text("first")));
 }
 
+#[cfg(unix)]
 #[tokio::test]
 async fn local_list_with_prefix_does_not_open_other_directories() {
     let (dir, bucket) = open().await;
@@ -192,8 +193,10 @@ async fn local_sweep_removes_only_unfinished_files_older_than_an_hour() {
     }
     let other = root.join("~tmp");
     leave(&other, 600);
-    std::os::unix::fs::symlink(&kept, root.join("~tmp-link")).expect("a link");
-    std::os::unix::fs::symlink(dir.path(), root.join("up")).expect("a link");
+    #[cfg(unix)]
+    for (target, name) in [(kept.as_path(), "~tmp-link"), (dir.path(), "up")] {
+        std::os::unix::fs::symlink(target, root.join(name)).expect("a link");
+    }
     leave(&dir.path().join("~tmp-outside"), 600);
 
     let swept = bucket.sweep().await.expect("swept");
