@@ -40,6 +40,7 @@ pub(super) const KEYS: &[Key] = keys![
     server.listen,
     server.max_body_bytes,
     server.max_inflight_body_bytes,
+    server.max_spool_bytes,
     server.request_timeout_ms,
     server.shutdown_grace_ms,
     server.slow_request_ms,

@@ -17,6 +17,9 @@ pub struct ServerSettings {
     /// Memory budget for in-flight request bodies, their parsed form and large responses, bytes. Default 1 GiB: one
     /// maximum-size body, which parses into up to three times its size.
     pub max_inflight_body_bytes: u64,
+    /// Temporary files of all Parquet and Arrow uploads together, bytes. Default 32 GiB: several of the largest shards that
+    /// data sets come in.
+    pub max_spool_bytes: u64,
     /// Request timeout, milliseconds. Default 60 s: a cold query over a large namespace takes seconds.
     pub request_timeout_ms: u64,
     /// Time to drain in-flight requests at shutdown, milliseconds. Default 20 s: orchestrators kill after 30 s.
@@ -43,6 +46,7 @@ impl Default for ServerSettings {
             listen: SocketAddr::from((Ipv4Addr::LOCALHOST, 3_000)),
             max_body_bytes: limits::REQUEST_BODY_BYTES_MAX as u64,
             max_inflight_body_bytes: 1 << 30,
+            max_spool_bytes: 32 << 30,
             request_timeout_ms: 60_000,
             shutdown_grace_ms: 20_000,
             slow_request_ms: 500,

@@ -21,6 +21,15 @@ use crate::types::{NamespaceName, NamespaceSchema};
 use crate::write::{self, bind};
 
 impl Engine {
+    /// The idempotency keys that an open namespace remembers, as of this node's last read or write.
+    pub fn remembered_keys(&self, name: &NamespaceName) -> Vec<u128> {
+        let Some(namespace) = self.catalog.get(name) else {
+            return Vec::new();
+        };
+        let state = Arc::clone(&namespace.view().state);
+        state.keyed.iter().map(|(_, known)| known.key.0).collect()
+    }
+
     /// Writes a batch. Resolves once it is durable and visible to every strong read.
     ///
     /// By default the first write with documents creates the namespace. Errors: `InvalidRequest` (nothing changed),

@@ -26,6 +26,6 @@ pub use event_loops::EventLoops;
 pub use failpoint::FailPoint;
 pub use fairness::{CpuShare, Fairness};
 pub use meter::Meter;
-pub use permit::{MemoryBudget, Permit};
+pub use permit::{Lease, MemoryBudget, Permit};
 pub use semaphore::{FairPermit, FairSemaphore, Rejection, SemaphoreLimits};
 pub use shutdown::Shutdown;

@@ -1,7 +1,9 @@
 //! Memory permits: callers reserve bytes before allocating, and shed load when the budget is exhausted.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
 
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::clock::within_ms;
@@ -17,9 +19,20 @@ const RETRY_AFTER_MS: u64 = 1_000;
 #[derive(Debug, Clone)]
 pub struct MemoryBudget {
     what: &'static str,
+    /// The whole budget, or the smallest of `shares`.
     total_units: u32,
     wait_ms: u64,
     units: Arc<Semaphore>,
+    /// The shares that reservations count against too.
+    shares: Vec<Arc<Semaphore>>,
+    holders: Arc<Holders>,
+}
+
+/// The shares of a budget that are in use, by holder.
+#[derive(Debug)]
+struct Holders {
+    whole_units: u32,
+    shares: Mutex<BTreeMap<String, Weak<Semaphore>>>,
 }
 
 /// A memory reservation, released on drop.
@@ -27,7 +40,58 @@ pub struct MemoryBudget {
 #[must_use = "the bytes are released when the permit is dropped"]
 pub struct Permit {
     bytes: u64,
-    _units: OwnedSemaphorePermit,
+    units: OwnedSemaphorePermit,
+    shares: Vec<OwnedSemaphorePermit>,
+}
+
+/// A reservation that grows and shrinks with a buffer. Never waits, because it is resized on compute threads.
+#[derive(Debug)]
+pub struct Lease {
+    budget: MemoryBudget,
+    permit: Option<Permit>,
+}
+
+impl Lease {
+    /// Creates an empty lease.
+    pub fn new(budget: MemoryBudget) -> Self {
+        Self {
+            budget,
+            permit: None,
+        }
+    }
+
+    /// The largest size, bytes.
+    pub fn capacity(&self) -> u64 {
+        self.budget.total_bytes()
+    }
+
+    /// Sets the size. Errors: as [`MemoryBudget::try_reserve`], and the size is unchanged.
+    pub fn resize(&mut self, bytes: u64) -> Result<()> {
+        let Some(permit) = &mut self.permit else {
+            self.permit = Some(self.budget.try_reserve(bytes, 0)?);
+            return Ok(());
+        };
+        let held = permit.units.num_permits() as u64 * UNIT_BYTES;
+        if bytes > held {
+            let more = self.budget.try_reserve(bytes - held, held)?;
+            permit.units.merge(more.units);
+            for (share, more) in permit.shares.iter_mut().zip(more.shares) {
+                share.merge(more);
+            }
+        } else {
+            let spare = ((held - bytes) / UNIT_BYTES) as usize;
+            for units in permit.shares.iter_mut().chain([&mut permit.units]) {
+                drop(units.split(spare));
+            }
+        }
+        permit.bytes = bytes;
+        Ok(())
+    }
+
+    /// Hands over the reservation, which leaves the lease empty.
+    pub fn take(&mut self) -> Option<Permit> {
+        self.permit.take()
+    }
 }
 
 impl Permit {
@@ -50,7 +114,35 @@ impl MemoryBudget {
             total_units,
             wait_ms,
             units: Arc::new(Semaphore::new(total_units as usize)),
+            shares: Vec::new(),
+            holders: Arc::new(Holders {
+                whole_units: total_units,
+                shares: Mutex::default(),
+            }),
         }
+    }
+
+    /// Returns this budget for a `holder`, all of whose reservations together may take `eighths` of the whole.
+    pub fn share(&self, holder: &str, eighths: u32) -> Self {
+        let units = self.holders.whole_units / 8 * eighths.min(8);
+        let mut shares = self.holders.shares.lock();
+        let known = shares.get(holder).and_then(Weak::upgrade);
+        let share = known.unwrap_or_else(|| {
+            // Only holders with a request in flight remain.
+            shares.retain(|_, share| share.strong_count() > 0);
+            let share = Arc::new(Semaphore::new(units as usize));
+            shares.insert(holder.to_owned(), Arc::downgrade(&share));
+            share
+        });
+        let mut budget = self.clone();
+        budget.total_units = budget.total_units.min(units);
+        budget.shares.push(share);
+        budget
+    }
+
+    /// The largest reservation, bytes.
+    pub fn total_bytes(&self) -> u64 {
+        u64::from(self.total_units) * UNIT_BYTES
     }
 
     /// Reserves `bytes`, rounded up to 4 KiB, waiting if necessary.
@@ -61,12 +153,21 @@ impl MemoryBudget {
             .ok()
             .filter(|units| *units <= self.total_units)
             .ok_or_else(|| self.too_large(bytes))?;
-        let acquire = Arc::clone(&self.units).acquire_many_owned(units);
-        match within_ms(self.wait_ms, acquire).await {
-            Some(Ok(permit)) => Ok(Permit {
+        let acquire = async {
+            // Shares come first, so that a holder above its share does not block the queue of the whole budget.
+            let mut shares = Vec::new();
+            for share in &self.shares {
+                shares.push(Arc::clone(share).acquire_many_owned(units).await?);
+            }
+            let units = Arc::clone(&self.units).acquire_many_owned(units).await;
+            units.map(|units| Permit {
                 bytes,
-                _units: permit,
-            }),
+                units,
+                shares,
+            })
+        };
+        match within_ms(self.wait_ms, acquire).await {
+            Some(Ok(permit)) => Ok(permit),
             Some(Err(_)) => Err(Error::internal(format!(
                 "the memory for {} is closed",
                 self.what
@@ -77,8 +178,7 @@ impl MemoryBudget {
 
     /// Like `reserve`, but clamps `bytes` to the whole budget, so that an estimate is never rejected as too large.
     pub async fn reserve_clamped(&self, bytes: u64) -> Result<Permit> {
-        let total_bytes = u64::from(self.total_units) * UNIT_BYTES;
-        self.reserve(bytes.min(total_bytes)).await
+        self.reserve(bytes.min(self.total_bytes())).await
     }
 
     /// Reserves `bytes` without waiting, for a caller that already holds `held` bytes.
@@ -90,13 +190,15 @@ impl MemoryBudget {
             return Err(self.too_large(all));
         }
         let units = u32::try_from(bytes.div_ceil(UNIT_BYTES)).unwrap_or(u32::MAX);
-        match Arc::clone(&self.units).try_acquire_many_owned(units) {
-            Ok(permit) => Ok(Permit {
-                bytes,
-                _units: permit,
-            }),
-            Err(_) => Err(self.exhausted(bytes, 0)),
-        }
+        let acquire = |from: &Arc<Semaphore>| {
+            let permit = Arc::clone(from).try_acquire_many_owned(units);
+            permit.map_err(|_| self.exhausted(bytes, 0))
+        };
+        Ok(Permit {
+            bytes,
+            shares: self.shares.iter().map(acquire).collect::<Result<_>>()?,
+            units: acquire(&self.units)?,
+        })
     }
 
     /// Bytes currently free. For metrics only.
@@ -105,7 +207,7 @@ impl MemoryBudget {
     }
 
     fn too_large(&self, bytes: u64) -> Error {
-        let total_bytes = u64::from(self.total_units) * UNIT_BYTES;
+        let total_bytes = self.total_bytes();
         let message = format!(
             "memory for {} is smaller than the request: expected at most {total_bytes} bytes, found {bytes}",
             self.what

@@ -50,15 +50,30 @@ pub(super) fn values(column: &dyn Array) -> Result<Vec<RawValue>, DataType> {
         DataType::LargeBinary => cells(column.as_binary::<i64>(), binary),
         DataType::BinaryView => cells(column.as_binary_view(), binary),
         DataType::Dictionary(..) => {
-            let dictionary = column.as_any_dictionary();
-            let decoded = arrow_select::take::take(dictionary.values(), dictionary.keys(), None);
-            values(&decoded.map_err(|_| column.data_type().clone())?)?
+            // Not `take`: it allocates for the average entry, however small the chosen ones are.
+            let entries = column.as_any_dictionary().values();
+            let value = |key: Option<usize>| match key {
+                Some(key) => Ok(values(&entries.slice(key, 1))?.swap_remove(0)),
+                None => Ok(RawValue::Null),
+            };
+            keys(column).map(value).collect::<Result<_, DataType>>()?
         }
         DataType::List(_) => lists(column.as_list::<i32>().iter())?,
         DataType::LargeList(_) => lists(column.as_list::<i64>().iter())?,
         DataType::FixedSizeList(..) => lists(column.as_fixed_size_list().iter())?,
         other => return Err(other.clone()),
     })
+}
+
+/// The keys of a dictionary column.
+pub(super) fn keys(column: &dyn Array) -> impl Iterator<Item = Option<usize>> {
+    let dictionary = column.as_any_dictionary();
+    let keys = if dictionary.values().is_empty() {
+        Vec::new()
+    } else {
+        dictionary.normalized_keys()
+    };
+    (0..column.len()).map(move |row| keys.get(row).copied().filter(|_| column.is_valid(row)))
 }
 
 fn cells<T>(

@@ -7,7 +7,7 @@ use arrow_array::{Array, ArrayRef, RecordBatch, StructArray};
 use arrow_schema::DataType;
 
 use super::arrays::values;
-use super::{Names, Piece};
+use super::{Names, Piece, shown};
 use crate::error::{Error, Result};
 use crate::types::document::{AttributeSpec, Document, RawValue, SchemaSpec};
 use crate::types::{AttributeType, ScalarType};
@@ -53,7 +53,7 @@ impl Columns {
             documents: numbers
                 .clone()
                 .map(|number| Document {
-                    id: RawValue::Int(i64::try_from(number).unwrap_or(i64::MAX)),
+                    id: RawValue::Uint(number),
                     attributes: Vec::with_capacity(names.len()),
                 })
                 .collect(),
@@ -123,6 +123,7 @@ impl Columns {
 
 fn no_type(name: &str, kind: &DataType) -> Error {
     Error::invalid(format!(
-        "column `{name}`: expected numbers, text, booleans, dates, or lists and structs of them, found {kind}"
+        "column `{name}`: expected numbers, text, booleans, dates, or lists and structs of them, found {}",
+        shown(&kind.to_string())
     ))
 }

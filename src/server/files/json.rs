@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use super::PieceBuffer;
+use super::{PIECE_ROWS, PieceBuffer};
 use crate::error::Result;
 
 /// The unparsed documents of a piece.
@@ -40,30 +40,34 @@ impl Splitter {
         self.waiting.text.extend_from_slice(text);
     }
 
+    /// Bytes of input that wait for their piece.
+    pub(crate) fn waiting_bytes(&self) -> usize {
+        self.waiting.text.len()
+    }
+
     /// Returns the next piece; `is_over` marks the end of input. Errors: `InvalidRequest` for an oversized document.
     pub fn piece(&mut self, is_over: bool) -> Result<Option<RawDocuments>> {
         let (form, mut places) = (&mut self.form, Vec::new());
         let cut = self.waiting.cut(is_over, |text, is_rest| {
             let form = *form.get_or_insert_with(|| form_of(text));
-            Ok(match form {
+            let end = match form {
                 Form::Lines if is_rest => text.len(),
                 Form::Lines => text
                     .iter()
                     .rposition(|byte| *byte == b'\n')
                     .map_or(0, |at| at + 1),
-                Form::Anywhere => {
-                    places = documents(text, is_rest);
-                    match is_rest {
-                        true => text.len(),
-                        false => places.last().map_or(0, |place| place.end),
-                    }
-                }
-            })
+                Form::Anywhere => text.len(),
+            };
+            places = match form {
+                Form::Lines => lines(&text[..end]),
+                Form::Anywhere => documents(text, is_rest),
+            };
+            if places.len() < PIECE_ROWS && (is_rest || form == Form::Lines) {
+                return Ok(end);
+            }
+            Ok(places.last().map_or(0, |place| place.end))
         });
         let Some(text) = cut? else { return Ok(None) };
-        if self.form == Some(Form::Lines) {
-            places = lines(&text);
-        }
         let mut texts = RawDocuments {
             list: Vec::with_capacity(text.len() + 2),
             ..RawDocuments::default()
@@ -109,7 +113,7 @@ fn form_of(text: &[u8]) -> Form {
     }
 }
 
-/// Ranges of the non-blank lines, trimmed.
+/// Ranges of the non-blank lines that fit a piece, trimmed.
 fn lines(text: &[u8]) -> Vec<Range<usize>> {
     let mut places = Vec::new();
     let mut start = 0;
@@ -118,6 +122,9 @@ fn lines(text: &[u8]) -> Vec<Range<usize>> {
         let right = left + line.trim_ascii().len();
         if right > left {
             places.push(left..right);
+        }
+        if places.len() == PIECE_ROWS {
+            break;
         }
         start += line.len() + 1;
     }
@@ -128,7 +135,7 @@ fn lines(text: &[u8]) -> Vec<Range<usize>> {
 fn documents(text: &[u8], rest: bool) -> Vec<Range<usize>> {
     let mut places = Vec::new();
     let mut at = 0;
-    while let Some(byte) = text.get(at) {
+    while let Some(byte) = text.get(at).filter(|_| places.len() < PIECE_ROWS) {
         match byte {
             // Ignore the enclosing array's punctuation: the text may start in the middle of it.
             b'[' | b']' | b',' => at += 1,

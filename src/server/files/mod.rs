@@ -3,26 +3,89 @@
 //! Readers consume bytes incrementally and yield pieces of bounded size. Piece boundaries depend only on the file's content. Must
 //! not know: files on a disk, sockets, namespaces. Read `table/mod.rs` for CSV and `json.rs` for JSON; `text.rs` decodes the
 //! input of both. `columns.rs` handles Arrow and Parquet, `vectors.rs` NumPy.
+//!
+//! The libraries for Arrow and Parquet allocate what a file declares. So `ipc.rs`, `footer.rs` and `pages.rs` measure their input
+//! first, and `size.rs` their output before it becomes documents.
 
 mod arrays;
 pub mod columns;
 pub mod declared;
+pub(crate) mod footer;
+pub(crate) mod ipc;
 pub mod json;
+pub(crate) mod numbers;
+pub(crate) mod pages;
 pub mod plan;
+pub(crate) mod size;
 pub mod table;
 pub mod text;
+mod thrift;
 pub mod vectors;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::error::{Error, Result};
+use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::rows::raw;
 use crate::types::document::Document;
 use crate::types::{RowSet, limits};
 
 /// Input bytes per piece, the unit of writing.
 pub const PIECE_BYTES: usize = 8 << 20;
+/// Rows per piece of tiny documents.
+pub(crate) const PIECE_ROWS: usize = 1 << 17;
+/// Memory for the documents of a piece, bytes.
+const PIECE_MEMORY_BYTES: u64 = 128 << 20;
+/// Memory for a single row, bytes: enough for the largest document.
+const ROW_MEMORY_BYTES_MAX: u64 = 4 * limits::DOCUMENT_BYTES_MAX as u64;
+/// Memory for a document without its attributes, bytes: its line, its id and the write's copies of it.
+const ROW_BYTES: u64 = 256;
+/// Columns of a file, nested ones included: as many as a spreadsheet has.
+const COLUMNS_MAX: usize = 16_384;
+
+/// The error for a part of a file that exceeds a limit. `unit` is a plural noun.
+pub(crate) fn too_large(what: &str, most: u64, found: u64, unit: &str, way_out: &str) -> Error {
+    let message = format!(
+        "{what} is too large: expected at most {most} {unit}, found at least {found}; {way_out}"
+    );
+    Error::new(ErrorKind::TooLarge, Code::TooLarge, message).with_fact(Fact::Limit(most))
+}
+
+/// Checks the memory of a single row. Errors: `TooLarge`.
+fn check_row(memory: u64) -> Result<()> {
+    if memory <= ROW_MEMORY_BYTES_MAX {
+        return Ok(());
+    }
+    Err(too_large(
+        "a row",
+        ROW_MEMORY_BYTES_MAX,
+        memory,
+        "bytes in memory",
+        "split it into several documents",
+    ))
+}
+
+/// Checks the number of columns. Errors: `TooLarge`.
+fn check_columns(n_columns: u64) -> Result<()> {
+    if n_columns <= COLUMNS_MAX as u64 {
+        return Ok(());
+    }
+    Err(too_large(
+        "the file's schema",
+        COLUMNS_MAX as u64,
+        n_columns,
+        "columns",
+        "leave some out",
+    ))
+}
+
+/// The error for a file that cannot be read as `format`.
+pub(crate) fn damaged(
+    format: &str,
+    cause: impl Into<Box<dyn std::error::Error + Send + Sync>>,
+) -> Error {
+    Error::invalid(format!("the body is not {format}, or is truncated")).with_source(cause)
+}
 
 /// A document that failed to parse.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -135,7 +198,7 @@ impl Default for PieceBuffer {
 
 impl PieceBuffer {
     /// Splits off the next piece; `None` if more input is needed or none is left. `end_of` receives the text and an end-of-file
-    /// flag, and returns the end of the last complete document, or 0.
+    /// flag, and returns the end of the last complete document that fits a piece, or 0.
     ///
     /// Errors: `InvalidRequest` if a document exceeds the size limit.
     fn cut(

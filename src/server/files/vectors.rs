@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{PIECE_BYTES, Piece};
+use super::{PIECE_BYTES, PIECE_ROWS, Piece, ROW_BYTES, shown};
 use crate::error::{Error, Result};
 use crate::types::document::{Document, RawValue};
 use crate::types::limits;
@@ -10,6 +10,7 @@ use crate::types::limits;
 const NPY_MAGIC: &[u8] = b"\x93NUMPY";
 /// Bytes before the text of an `.npy` header: magic, version, length.
 const NPY_PREFIX: usize = 10;
+const AXES_SHOWN_MAX: usize = 8;
 
 /// Reader of a file of vectors.
 #[derive(Debug, Default)]
@@ -28,6 +29,16 @@ struct Form {
     prefix: usize,
     /// The row count that the header declares; 0 without a header.
     rows: u64,
+}
+
+impl Form {
+    fn row_bytes(self) -> usize {
+        self.prefix + self.dims * self.number.bytes()
+    }
+
+    fn piece_rows(self) -> usize {
+        (PIECE_BYTES / self.row_bytes()).clamp(1, PIECE_ROWS)
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -67,14 +78,26 @@ impl Vectors {
         self.waiting.extend_from_slice(bytes);
     }
 
+    /// Bytes of input that wait for their piece.
+    pub(crate) fn waiting_bytes(&self) -> usize {
+        self.waiting.len()
+    }
+
+    /// Memory for the documents that have arrived of the next piece, bytes. Errors: as [`Self::piece`].
+    pub(crate) fn next_memory(&mut self, is_over: bool) -> Result<u64> {
+        Ok(self.settle(is_over)?.map_or(0, |form| {
+            let n_rows = form.piece_rows().min(self.waiting.len() / form.row_bytes());
+            n_rows as u64 * (ROW_BYTES + (form.dims * size_of::<f64>()) as u64)
+        }))
+    }
+
     /// Returns the next piece and its source bytes; `is_over` marks the end of input. Errors: `InvalidRequest` for a truncated
     /// file or another format.
     pub fn piece(&mut self, is_over: bool) -> Result<Option<(Piece, Vec<u8>)>> {
         let Some(form) = self.settle(is_over)? else {
             return Ok(None);
         };
-        let row_bytes = form.prefix + form.dims * form.number.bytes();
-        let n_full = (PIECE_BYTES / row_bytes).max(1);
+        let (row_bytes, n_full) = (form.row_bytes(), form.piece_rows());
         let n_rows = n_full.min(self.waiting.len() / row_bytes);
         if n_rows < n_full && !is_over {
             return Ok(None);
@@ -191,6 +214,7 @@ fn npy(header: &str) -> Result<Form> {
         "<f4" => Number::F32,
         "<f8" => Number::F64,
         found => {
+            let found = shown(found);
             return Err(Error::invalid(format!(
                 "dtype of the .npy file: expected float16, float32 or float64, found `{found}`: convert them with `astype`"
             )));
@@ -201,6 +225,7 @@ fn npy(header: &str) -> Result<Form> {
         .unwrap_or_default()
         .split(',')
         .filter_map(|part| part.trim().parse().ok())
+        .take(AXES_SHOWN_MAX)
         .collect();
     let is_by_row = of("fortran_order").is_some_and(|rest| rest.starts_with("False"));
     match shape.as_slice() {

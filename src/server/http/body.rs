@@ -10,17 +10,21 @@ use flate2::read::MultiGzDecoder;
 use futures::StreamExt;
 
 use super::AppState;
+use super::caller::Caller;
 use super::error::Problem;
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::runtime::clock::within_ms;
-use crate::runtime::{Meter, Permit};
+use crate::runtime::{MemoryBudget, Meter, Permit};
 use crate::telemetry::Span;
 use crate::types::limits;
 
 /// Largest body parsed on the event loop; larger ones would delay other requests.
 const INLINE_BYTES_MAX: usize = 64 << 10;
 
-/// Initial buffer capacity for a body of unknown size; doubles as needed.
+/// Eighths of the memory budget that the requests of a key may hold together, unless it is an operator's.
+const KEY_EIGHTHS: u32 = 6;
+
+/// Initial buffer capacity; doubles as needed.
 const GROW_BYTES_MIN: u64 = 64 << 10;
 
 /// Largest response exempt from the memory budget; connection buffers are larger anyway.
@@ -39,6 +43,7 @@ const PARSED_BYTES_BASE: u64 = 64 << 20;
 pub(super) struct Payload {
     bytes: Bytes,
     permits: Vec<Permit>,
+    budget: MemoryBudget,
 }
 
 /// The memory reserved for a request's body and its parsed form. Hold it until the request completes.
@@ -60,12 +65,21 @@ impl AsRef<[u8]> for ChargedResponse {
     }
 }
 
+/// The caller's share of the memory budget.
+pub(super) fn budget_of(caller: &Caller) -> MemoryBudget {
+    let (budget, principal) = (&caller.state().budget, caller.principal());
+    if principal.is_operator() {
+        return budget.clone();
+    }
+    budget.share(&format!("key {}", principal.label()), KEY_EIGHTHS)
+}
+
 /// Charges a large response to the memory budget until it is sent. Errors: `Unavailable` if the budget is exhausted.
-pub(super) fn charge_response(state: &AppState, bytes: Vec<u8>) -> Result<Bytes> {
+pub(super) fn charge_response(caller: &Caller, bytes: Vec<u8>) -> Result<Bytes> {
     if bytes.len() <= ANSWER_BYTES_FREE {
         return Ok(bytes.into());
     }
-    let permit = state.budget.try_reserve(bytes.len() as u64, 0)?;
+    let permit = budget_of(caller).try_reserve(bytes.len() as u64, 0)?;
     Ok(Bytes::from_owner(ChargedResponse {
         bytes,
         _permit: permit,
@@ -89,7 +103,9 @@ impl FromRequest<AppState> for Payload {
             .settings
             .max_body_bytes
             .min(limits::REQUEST_BODY_BYTES_MAX as u64);
-        let sent = receive(state, &parts.headers, body, limit).await?;
+        let caller = parts.extensions.get::<Caller>();
+        let budget = caller.map_or_else(|| state.budget.clone(), budget_of);
+        let sent = receive(budget, &parts.headers, body, limit).await?;
         if !gzip {
             return Ok(sent);
         }
@@ -99,11 +115,13 @@ impl FromRequest<AppState> for Payload {
 
 impl Payload {
     /// Wraps a message that has arrived whole. Errors: `Unavailable` if the memory budget is exhausted.
-    pub(super) async fn of(state: &AppState, bytes: Bytes) -> Result<Self> {
-        let permit = state.budget.reserve(bytes.len() as u64).await?;
+    pub(super) async fn of(caller: &Caller, bytes: Bytes) -> Result<Self> {
+        let budget = budget_of(caller);
+        let permit = budget.reserve(bytes.len() as u64).await?;
         Ok(Self {
             bytes,
             permits: vec![permit],
+            budget,
         })
     }
 
@@ -119,10 +137,12 @@ impl Payload {
         span.number("elacsym.bytes", self.bytes.len());
         let held = self.permits.iter().map(Permit::bytes).sum();
         let limit = PARSED_BYTES_BASE + PARSED_TIMES_MAX * self.bytes.len() as u64;
-        let meter = Meter::new(state.budget.clone(), held, limit);
+        let meter = Meter::new(self.budget.clone(), held, limit);
         let inline = self.bytes.len() <= INLINE_BYTES_MAX;
         let work = move || {
-            let Self { bytes, mut permits } = self;
+            let Self {
+                bytes, mut permits, ..
+            } = self;
             let parsed = parse(&bytes, &meter)?;
             permits.extend(meter.into_permits());
             Ok((parsed, Reservation { _permits: permits }))
@@ -159,8 +179,9 @@ fn is_gzip(headers: &HeaderMap) -> std::result::Result<bool, Problem> {
     }
 }
 
+/// Reads a body. Memory is reserved as bytes arrive: announcing a length costs a client nothing.
 async fn receive(
-    state: &AppState,
+    budget: MemoryBudget,
     headers: &HeaderMap,
     body: Body,
     limit: u64,
@@ -168,13 +189,10 @@ async fn receive(
     let announced = headers
         .get(header::CONTENT_LENGTH)
         .and_then(|value| value.to_str().ok()?.parse::<u64>().ok());
-    let mut buffer = Buffer::default();
-    if let Some(bytes) = announced {
-        if bytes > limit {
-            return Err(too_large("the body", limit, &bytes.to_string()).into());
-        }
-        buffer.make_room(state, bytes).await?;
+    if let Some(bytes) = announced.filter(|bytes| *bytes > limit) {
+        return Err(too_large("the body", limit, &bytes.to_string()).into());
     }
+    let mut buffer = Buffer::new(budget);
     let mut frames = body.into_data_stream();
     loop {
         let frame = match within_ms(IDLE_MS, frames.next()).await {
@@ -192,34 +210,44 @@ async fn receive(
             return Err(too_large("the body", limit, &format!("at least {bytes}")).into());
         }
         if bytes > buffer.bytes.capacity() as u64 {
-            buffer.grow(state, bytes, limit).await?;
+            buffer.grow(bytes, announced.unwrap_or(limit)).await?;
         }
         buffer.bytes.extend_from_slice(&frame);
     }
 }
 
-/// A receive buffer and the permit for its capacity.
-#[derive(Debug, Default)]
+/// A receive buffer and the permits for its capacity.
+#[derive(Debug)]
 struct Buffer {
     bytes: Vec<u8>,
     permits: Vec<Permit>,
+    budget: MemoryBudget,
 }
 
 impl Buffer {
-    /// Doubles the capacity, up to `limit` and to at least `bytes`.
-    async fn grow(&mut self, state: &AppState, bytes: u64, limit: u64) -> Result<()> {
-        let twice = (self.bytes.capacity() as u64).saturating_mul(2);
-        let room = twice.max(GROW_BYTES_MIN).min(limit).max(bytes);
-        self.make_room(state, room).await
+    fn new(budget: MemoryBudget) -> Self {
+        Self {
+            bytes: Vec::new(),
+            permits: Vec::new(),
+            budget,
+        }
     }
 
-    /// Reallocates. The old and new buffers coexist during the copy, so both hold permits.
-    async fn make_room(&mut self, state: &AppState, room: u64) -> Result<()> {
-        let permit = state.budget.reserve(room).await?;
+    /// Doubles the capacity, up to `limit` and to at least `bytes`.
+    async fn grow(&mut self, bytes: u64, limit: u64) -> Result<()> {
+        let held = self.bytes.capacity() as u64;
+        let most = self.budget.total_bytes();
+        if bytes > most {
+            return Err(too_large("the body", most, &format!("at least {bytes}")));
+        }
+        let room = (2 * held)
+            .max(GROW_BYTES_MIN)
+            .min(limit.min(most))
+            .max(bytes);
+        let more = self.budget.reserve(room.saturating_sub(held)).await?;
+        self.permits.push(more);
         // Both limits are far below `usize::MAX`.
-        let more = (room as usize).saturating_sub(self.bytes.len());
-        self.bytes.reserve_exact(more);
-        self.permits = vec![permit];
+        self.bytes.reserve_exact(room as usize - self.bytes.len());
         Ok(())
     }
 
@@ -227,6 +255,7 @@ impl Buffer {
         Payload {
             bytes: Bytes::from(self.bytes),
             permits: self.permits,
+            budget: self.budget,
         }
     }
 }
@@ -235,11 +264,11 @@ impl Buffer {
 /// exhaust memory.
 async fn gunzip(state: &AppState, sent: Payload, limit: u64) -> Result<Payload> {
     let mut decoder = MultiGzDecoder::new(Cursor::new(sent.bytes));
-    let mut decoded = Buffer::default();
+    let mut decoded = Buffer::new(sent.budget);
     loop {
         // One extra byte distinguishes a body over the limit from one exactly at it.
         let wanted = decoded.bytes.len() as u64 + 1;
-        decoded.grow(state, wanted, limit + 1).await?;
+        decoded.grow(wanted, limit + 1).await?;
         let free = decoded.bytes.capacity() - decoded.bytes.len();
         let work = move || {
             let step = free as u64;

@@ -94,12 +94,12 @@ pub(super) async fn query(
     let _span = Span::child("encode");
     if wants_events {
         return Ok(stream::events(
-            &state,
+            tenant.caller(),
             encode_stream(&answers, body.form, elapsed_ms, Delimiters::EVENTS)?,
         )?);
     }
     let bytes = encode_query(&answers, body.form, elapsed_ms)?;
-    Ok(json_bytes(charge_response(&state, bytes)?))
+    Ok(json_bytes(charge_response(tenant.caller(), bytes)?))
 }
 
 /// `POST /v1/namespaces/{ns}/query/estimate`.

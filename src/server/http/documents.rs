@@ -81,10 +81,7 @@ impl DocumentPath {
 }
 
 /// `GET /v1/namespaces/{ns}/documents/{id}`.
-pub(super) async fn get(
-    State(state): State<AppState>,
-    path: DocumentPath,
-) -> Result<Response, Problem> {
+pub(super) async fn get(path: DocumentPath) -> Result<Response, Problem> {
     let mut response = path
         .tenant
         .query(&mut Query::document(path.id.clone()).into())
@@ -99,7 +96,7 @@ pub(super) async fn get(
         row,
         format: RowFormat::of(&response.nesting),
     })?;
-    Ok(json_bytes(charge_response(&state, bytes)?))
+    Ok(json_bytes(charge_response(path.tenant.caller(), bytes)?))
 }
 
 /// `PUT /v1/namespaces/{ns}/documents/{id}`.

@@ -210,7 +210,7 @@ impl Follower {
             events.extend(format!("id: {seq}@{namespace}\n\n").bytes());
             self.resume(as_of);
         }
-        charge_response(self.tenant.state(), events)
+        charge_response(self.tenant.caller(), events)
     }
 
     fn continue_at(&mut self, cursor: &Cursor) {

@@ -309,6 +309,7 @@ pub(super) async fn undo(
 /// `GET /v1/namespaces/{ns}/documents/{id}/history`.
 pub(super) async fn versions(
     State(state): State<AppState>,
+    caller: Caller,
     tenant: Tenant,
     NamedPath(name, id): NamedPath,
     parameters: Parameters,
@@ -342,7 +343,7 @@ pub(super) async fn versions(
         .versions(&name, &RawValue::id_of_text(&id), since.as_ref(), limit)
         .await?;
     Ok(json_bytes(charge_response(
-        &state,
+        &caller,
         encode_versions(&versions)?,
     )?))
 }

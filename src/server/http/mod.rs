@@ -41,6 +41,7 @@ mod writer;
 
 use std::sync::Arc;
 
+use axum::Extension;
 use axum::middleware::from_fn_with_state;
 use tower::ServiceBuilder;
 use tower_http::CompressionLevel;
@@ -89,6 +90,7 @@ const COMPRESSED_BYTES_MIN: u64 = 1_024;
 /// Builds the router. Layers, from the inside out: authorization, observation (request id, timeout, panics, errors, logs,
 /// metrics), response compression, and CORS if an origin is allowed.
 pub fn router(app: App) -> Router {
+    let spools = bulk::SpoolSpace::new(app.settings.max_spool_bytes);
     let state = Arc::new(app);
     // Combine the layers: each router layer adds a box that every request clones.
     let around = ServiceBuilder::new()
@@ -98,7 +100,8 @@ pub fn router(app: App) -> Router {
                 .compress_when(SizeAbove::new(COMPRESSED_BYTES_MIN).and(NotForContentType::SSE)),
         )
         .layer(from_fn_with_state(Arc::clone(&state), observe::observe))
-        .layer(from_fn_with_state(Arc::clone(&state), authorize::authorize));
+        .layer(from_fn_with_state(Arc::clone(&state), authorize::authorize))
+        .layer(Extension(spools));
     let mut router = routes::router().layer(around);
     if !state.settings.allowed_origins.is_empty() {
         router = router.layer(from_fn_with_state(

@@ -87,8 +87,8 @@ pub(super) async fn run_query(tenant: &Tenant, body: &mut QueryBody) -> Result<Q
 }
 
 /// Builds the response for messages framed as events.
-pub(super) fn events(state: &AppState, messages: Messages) -> Result<Response> {
-    Ok((EVENT_HEADERS, charge_response(state, messages.bytes)?).into_response())
+pub(super) fn events(caller: &Caller, messages: Messages) -> Result<Response> {
+    Ok((EVENT_HEADERS, charge_response(caller, messages.bytes)?).into_response())
 }
 
 /// `GET /v1/namespaces/{ns}/query/stream`.
@@ -208,10 +208,10 @@ where
             let messages = answer(
                 caller.renew().await?,
                 started,
-                Payload::of(state, bytes).await?,
+                Payload::of(caller, bytes).await?,
             )
             .await?;
-            Ok((charge_response(state, messages.bytes)?, messages.ranges))
+            Ok((charge_response(caller, messages.bytes)?, messages.ranges))
         };
         let timed_out = || {
             Err(

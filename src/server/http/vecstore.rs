@@ -280,9 +280,10 @@ async fn respond(
     sent: Payload,
     mode: Mode,
 ) -> Answer<Response> {
+    let caller = target.0.clone();
     let response = run(&state, target, sent, mode).await?;
     let bytes = encode(&VecStoreResults::new(&response, started.elapsed_ms(&state)))?;
-    Ok(json_bytes(charge_response(&state, bytes)?))
+    Ok(json_bytes(charge_response(&caller, bytes)?))
 }
 
 /// `POST /v1/query` and `POST /query`.

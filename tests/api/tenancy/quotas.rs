@@ -108,6 +108,11 @@ async fn every_way_in_obeys_the_quotas_of_size_dimension_and_batch() {
             let server = Server::new().await;
             server.create("t", json!({quota: most})).await;
             server.write(upsert([1, 2])).await.ok();
+            // The server, not the client, chooses the batches of a bulk load.
+            if quota == "max_batch_size" && path.contains("/bulk") {
+                server.call(OPERATOR, method, &path, body).await.ok();
+                continue;
+            }
             assert_exceeds(
                 server.call(OPERATOR, method, &path, body.clone()).await,
                 quota,

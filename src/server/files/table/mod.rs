@@ -1,10 +1,11 @@
 //! CSV and TSV, in the dialects that spreadsheets and other programs write.
 //!
 //! The first piece determines the layout: separator, header row, number and date formats, and column types. Read `sniff.rs` for
-//! the first two, `column.rs` for the types, `cell.rs` for the formats.
+//! the first two, `column.rs` for the types, `cell.rs` for the formats, `cut.rs` for the end of a piece.
 
 mod cell;
 mod column;
+mod cut;
 mod sniff;
 
 use std::borrow::Cow;
@@ -13,7 +14,7 @@ use std::sync::Arc;
 
 use csv::{ByteRecord, ReaderBuilder};
 
-use super::{Failure, Names, Piece, PieceBuffer, shown};
+use super::{Failure, Names, Piece, PieceBuffer, check_columns, shown};
 use crate::error::{Error, Result};
 use crate::types::AttributeType;
 use crate::types::document::{AttributeSpec, Document, RawValue, SchemaSpec};
@@ -54,6 +55,8 @@ pub struct TableOptions {
 pub struct Table {
     options: TableOptions,
     waiting: PieceBuffer,
+    /// The next piece, if it has been cut off already.
+    next: Option<RawPiece>,
     layout: Option<Layout>,
     /// Lines consumed so far.
     lines: u64,
@@ -64,8 +67,19 @@ pub struct Table {
 /// A column's attribute name and whether it is the id column; `None` if it is unnamed and blank.
 type Heading = Option<(Arc<str>, bool)>;
 
+/// The unparsed rows of a piece.
+#[derive(Debug)]
+struct RawPiece {
+    text: Vec<u8>,
+    separator: u8,
+    /// Memory for its documents, bytes.
+    memory: u64,
+}
+
 #[derive(Debug)]
 struct Layout {
+    /// Index of the id column.
+    id_at: Option<usize>,
     separator: u8,
     columns: Vec<Column>,
     style: cell::Style,
@@ -79,6 +93,7 @@ impl Table {
         Self {
             options,
             waiting: PieceBuffer::default(),
+            next: None,
             layout: None,
             lines: 0,
             rows: 0,
@@ -109,19 +124,41 @@ impl Table {
         schema
     }
 
+    /// Bytes of input that wait for their piece.
+    pub(crate) fn waiting_bytes(&self) -> usize {
+        self.waiting.text.len() + self.next.as_ref().map_or(0, |next| next.text.len())
+    }
+
+    /// Cuts off the next piece, and returns the memory for its documents in bytes. Errors: as [`Self::piece`].
+    pub(crate) fn next_memory(&mut self, is_over: bool) -> Result<u64> {
+        if self.next.is_none() {
+            let mut known = self.layout.as_ref().map(|layout| layout.separator);
+            let width = self.layout.as_ref().map(|layout| layout.columns.len());
+            let mut memory = 0;
+            let cut = self.waiting.cut(is_over, |text, is_rest| {
+                let separator = *known.get_or_insert_with(|| sniff::separator(text));
+                let end;
+                (end, memory) = cut::piece_end(text, separator, width, is_rest)?;
+                Ok(end)
+            })?;
+            self.next = cut.zip(known).map(|(text, separator)| RawPiece {
+                text,
+                separator,
+                memory,
+            });
+        }
+        Ok(self.next.as_ref().map_or(0, |next| next.memory))
+    }
+
     /// Returns the next piece and its source text; `is_over` marks the end of input.
     ///
-    /// Errors: `InvalidRequest` if the layout cannot be inferred; the message names the option to set.
+    /// Errors: `InvalidRequest` if the layout cannot be inferred; the message names the option to set. `TooLarge` for a row.
     pub fn piece(&mut self, is_over: bool) -> Result<Option<(Piece, Vec<u8>)>> {
-        let mut known = self.layout.as_ref().map(|layout| layout.separator);
-        let cut = self.waiting.cut(is_over, |text, is_rest| {
-            let separator = *known.get_or_insert_with(|| sniff::separator(text));
-            Ok(match is_rest {
-                true => text.len(),
-                false => sniff::last_row_end(text, separator),
-            })
-        });
-        let (Some(text), Some(separator)) = (cut?, known) else {
+        self.next_memory(is_over)?;
+        let Some(RawPiece {
+            text, separator, ..
+        }) = self.next.take()
+        else {
             return Ok(None);
         };
         let mut rows = rows_of(&text, separator, self.lines);
@@ -140,6 +177,7 @@ impl Table {
         let Some(header_at) = sniff::header(rows) else {
             return Err(Error::invalid("the table is empty: expected a header row"));
         };
+        check_columns(rows[header_at].record.len() as u64)?;
         let header = rows[header_at].clone();
         if rows[..header_at].iter().any(|row| !row.is_empty()) {
             let note = format!("the header is on line {}", header.line);
@@ -152,6 +190,7 @@ impl Table {
             column::settle(&names, rows, separator, &self.options, &mut self.notes)?;
         let mut names = header.record.iter().skip(1).peekable();
         Ok(Layout {
+            id_at: columns.iter().position(|column| column.is_id),
             separator,
             columns,
             style,
@@ -239,7 +278,10 @@ fn document(layout: &Layout, row: &Row, number: u64) -> std::result::Result<Docu
             at + 1
         ));
     }
-    let mut id = RawValue::Int(i64::try_from(number).unwrap_or(i64::MAX));
+    let columns = &columns[..columns.len().min(row.record.len())];
+    let mut id = layout
+        .id_at
+        .map_or(RawValue::Uint(number), |_| RawValue::Null);
     let mut attributes = Vec::with_capacity(columns.len());
     for (at, column) in columns.iter().enumerate() {
         if column.is_empty {
@@ -254,17 +296,19 @@ fn document(layout: &Layout, row: &Row, number: u64) -> std::result::Result<Docu
         let value = value.ok_or_else(|| {
             format!(
                 "column `{}`: expected {}, found `{}`",
-                column.name,
+                shown(&column.name),
                 column.kind.expected(),
                 shown(text.trim())
             )
         })?;
         match (column.is_id, value) {
-            (true, RawValue::Null) => return Err("the row has no id".to_owned()),
             (true, value) => id = value,
             (false, RawValue::Null) => {}
             (false, value) => attributes.push((Arc::clone(&column.name), value)),
         }
+    }
+    if id == RawValue::Null {
+        return Err("the row has no id".to_owned());
     }
     Ok(Document { id, attributes })
 }
@@ -301,8 +345,11 @@ fn rows_of(text: &[u8], separator: u8, lines_before: u64) -> Vec<Row> {
     // Reading flexible byte records from memory cannot fail.
     while reader.read_byte_record(&mut record).unwrap_or(false) {
         let line = record.position().map_or(1, csv::Position::line);
+        // A clone would have the capacity of the largest row so far.
+        let mut exact = ByteRecord::with_capacity(record.as_slice().len(), record.len());
+        exact.extend(&record);
         rows.push(Row {
-            record: record.clone(),
+            record: exact,
             line: lines_before + line,
         });
     }

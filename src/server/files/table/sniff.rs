@@ -32,7 +32,11 @@ pub(super) fn separator(text: &[u8]) -> u8 {
 /// Parses the `sep=;` directive that spreadsheets write on the first line.
 fn declared_separator(text: &[u8]) -> Option<u8> {
     match text.get(..5)? {
-        [b's' | b'S', b'e' | b'E', b'p' | b'P', b'=', separator] => Some(*separator),
+        [b's' | b'S', b'e' | b'E', b'p' | b'P', b'=', separator]
+            if !b"\r\n\"".contains(separator) =>
+        {
+            Some(*separator)
+        }
         _ => None,
     }
 }
@@ -73,35 +77,4 @@ pub(super) fn header(rows: &[Row]) -> Option<usize> {
             && width(row).is_some_and(|width| width >= usual_width)
             && !tells_separator(row)
     })
-}
-
-/// End of the last complete row, or 0. A quoted line break does not end a row.
-pub(super) fn last_row_end(text: &[u8], separator: u8) -> usize {
-    let (mut end, mut at) = (0, 0);
-    let mut begins_cell = true;
-    while let Some(byte) = text.get(at).copied() {
-        at += 1;
-        if byte == b'"' && begins_cell {
-            match quoted_end(text, at) {
-                Some(after) => at = after,
-                None => return end,
-            }
-        }
-        begins_cell = byte == separator || byte == b'\n';
-        if byte == b'\n' {
-            end = at;
-        }
-    }
-    end
-}
-
-/// Offset past the closing quote of the cell whose content starts at `at`. A doubled quote is an escape.
-fn quoted_end(text: &[u8], mut at: usize) -> Option<usize> {
-    loop {
-        at += text.get(at..)?.iter().position(|byte| *byte == b'"')? + 1;
-        if text.get(at) != Some(&b'"') {
-            return Some(at);
-        }
-        at += 1;
-    }
 }

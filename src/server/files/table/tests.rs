@@ -27,6 +27,7 @@ fn value(raw: &RawValue) -> Value {
     match raw {
         RawValue::Bool(value) => json!(value),
         RawValue::Int(value) => json!(value),
+        RawValue::Uint(value) => json!(value),
         RawValue::Float(value) => json!(value),
         RawValue::String(text) => json!(**text),
         RawValue::Numbers { values, .. } => json!(values),

@@ -3,23 +3,29 @@
 //! Reading runs at most one piece ahead of writing, which applies backpressure to the client. Committed pieces survive a later
 //! failure. Read `source.rs` for the path from bytes to documents.
 
+mod disk;
+mod messages;
+mod numbers;
 mod options;
 mod preview;
+mod row_groups;
 mod source;
 mod spool;
+mod unpack;
+mod width;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use axum::Json;
 use axum::body::BodyDataStream;
 use axum::extract::{Request, State};
 use axum::response::IntoResponse;
+use axum::{Extension, Json};
 use futures::{FutureExt, StreamExt};
 use tokio::sync::oneshot;
 
 use super::AppState;
-use super::body::{IDLE_MS, stalled};
+use super::body::{IDLE_MS, budget_of, stalled};
 use super::dto::load::{LoadReply, LoadReport};
 use super::error::Problem;
 use super::extension::Parameters;
@@ -27,18 +33,25 @@ use super::extract::{StartTime, half_digest, idempotency_text};
 use super::tenant::Tenant;
 use crate::engine::{BulkLoad, IdempotencyKey, Widener};
 use crate::error::{Error, ErrorKind, Fact, Result};
+use crate::files::numbers::Numbers;
 use crate::files::plan::plan;
 use crate::files::{Failure, Piece};
 use crate::runtime::Meter;
 use crate::runtime::clock::{sleep_ms, within_ms};
-use crate::tenancy::check_batch;
 use crate::types::document::{Document, WriteBatch};
 use crate::types::{DistanceMetric, NamespaceSchema, WalSeq, limits};
+pub(super) use disk::SpoolSpace;
 use options::LoadOptions;
 use source::{Load, Source, Step};
+use width::Width;
 
 /// Body bytes decoded per step.
 const STEP_BYTES: usize = 1 << 20;
+/// Frames per step, and the pause in the body after which those that have arrived are decoded.
+const STEP_FRAMES: usize = 1_024;
+const PAUSE_MS: u64 = 20;
+/// Eighths of the memory budget that all loads may hold together. They wait for memory, whereas queries are refused.
+const LOAD_EIGHTHS: u32 = 7;
 /// Maximum failures listed in the response.
 const REPORTED_FAILURES_MAX: usize = 100;
 /// Batch size for a piece with many rejected rows, since each rejection revalidates the batch.
@@ -52,6 +65,7 @@ const RETRY_MS: u64 = 200;
 /// `POST /v1/namespaces/{ns}/bulk`.
 pub(super) async fn load(
     State(state): State<AppState>,
+    Extension(spools): Extension<SpoolSpace>,
     started: StartTime,
     tenant: Tenant,
     parameters: Parameters,
@@ -63,25 +77,39 @@ pub(super) async fn load(
     let options = options?;
     let (parts, body) = request.into_parts();
     let key = idempotency_text(&parts.headers)?;
-    let (schema, seq) = match tenant.describe().await {
-        Ok(described) => (NamespaceSchema::clone(&described.schema), described.seq),
+    let (schema, seq, bytes) = match tenant.describe().await {
+        Ok(described) => (
+            NamespaceSchema::clone(&described.schema),
+            described.seq,
+            described.bytes,
+        ),
         Err(error) if error.kind() == ErrorKind::NotFound => {
-            (NamespaceSchema::default(), WalSeq(0))
+            (NamespaceSchema::default(), WalSeq(0), 0)
         }
         Err(error) => return Err(error.into()),
     };
-    let budget = state.budget.clone();
-    let source = Source::new(&parts.headers, &options, &schema, budget, key.is_some())?;
+    let budget = budget_of(tenant.caller()).share("bulk loads", LOAD_EIGHTHS);
+    // The stored documents may be those of this file, if the load is resumed.
+    let file = spools.file(&tenant, if key.is_some() { 0 } else { bytes });
+    let source = Source::new(
+        &parts.headers,
+        &options,
+        &schema,
+        budget,
+        file,
+        key.is_some(),
+    )?;
     let mut loading = Loader {
         state: &state,
         writer: BulkLoad::new(&state.engine, tenant.name()),
         widener: Widener::new(&state.engine, tenant.name(), &options.schema),
         options: &options,
+        width: Width::new(&schema, &options.schema),
         schema,
         began_at: seq,
         key,
         tenant: &tenant,
-        n_documents: 0,
+        numbers: Numbers::default(),
         n_pieces: 0,
         report: LoadReport {
             seq,
@@ -145,7 +173,8 @@ struct Loader<'a> {
     began_at: WalSeq,
     key: Option<Vec<u8>>,
     tenant: &'a Tenant,
-    n_documents: u64,
+    numbers: Numbers,
+    width: Width,
     n_pieces: u64,
     report: LoadReport,
 }
@@ -156,8 +185,8 @@ impl Loader<'_> {
         source: Source,
         frames: &mut BodyDataStream,
     ) -> std::result::Result<(), LoadError> {
-        let state = self.state;
-        let (mut source, mut now) = next(state, source, frames).await?;
+        let tenant = self.tenant;
+        let (mut source, mut now) = next(tenant, source, frames).await?;
         while let Some(mut load) = now {
             // The schema goes with the first documents that are written.
             let declared = match self.report.rows_upserted + self.report.rows_repeated {
@@ -173,9 +202,9 @@ impl Loader<'_> {
                 self.write(load, &declared).await?;
                 self.writer.idle(ready).await
             };
-            let reading = next(state, source, frames).inspect(|_| drop(announce));
-            let (written, following) = futures::join!(writing, reading);
-            written?;
+            let reading = next(tenant, source, frames).inspect(|_| drop(announce));
+            // A failed write ends the load at once, but a failed read lets the write finish.
+            let ((), following) = futures::try_join!(writing, reading.map(Ok))?;
             (source, now) = following?;
         }
         Ok(())
@@ -208,20 +237,21 @@ impl Loader<'_> {
             mut piece, digest, ..
         } = load;
         self.tenant.confirm().await?;
-        self.n_documents += piece.documents.len() as u64;
-        check_batch(self.tenant.quotas(), self.n_documents)?;
         self.n_pieces += 1;
         self.report.bytes += load.bytes as u64;
         self.report.notes.append(&mut piece.notes);
         for failure in std::mem::take(&mut piece.failures) {
             self.refuse(failure)?;
         }
+        if self.options.numbered {
+            self.check_numbers(&piece, digest).await?;
+        }
         self.report.rows_replaced += piece.drop_replaced();
-        let (mut n_refused, mut rows_max) = (0, usize::MAX);
+        let (mut n_refused, mut rows_max) = (0, self.width.batch_rows(&piece.documents));
         while !piece.documents.is_empty() {
             let n_rows = rows_max.min(piece.documents.len());
             let key = self.key.as_ref().map(|text| IdempotencyKey {
-                key: half_digest(&key_of(text, self.n_pieces, &piece.lines[..n_rows])),
+                key: self.batch_key(text, &piece.lines[..n_rows], digest),
                 body: digest,
             });
             match self
@@ -251,6 +281,36 @@ impl Loader<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Refuses a piece in which a row's number is the id of another document, even if the load skips invalid rows.
+    async fn check_numbers(&mut self, piece: &Piece, digest: u128) -> Result<()> {
+        if self.numbers.may_be_taken(piece) {
+            self.writer.flush().await?;
+        }
+        self.numbers.add(piece)?;
+        // A piece that an earlier load has committed is skipped, whatever has become of its documents.
+        let is_repeated = self.key.as_ref().is_some_and(|text| {
+            let keys = self.state.engine.remembered_keys(self.tenant.name());
+            let prefix = self.batch_key(text, &[], digest) >> 64;
+            keys.into_iter().any(|key| key >> 64 == prefix)
+        });
+        if is_repeated {
+            return Ok(());
+        }
+        Box::pin(numbers::check_stored(self.tenant, piece)).await
+    }
+
+    /// The idempotency key for these lines of the current piece.
+    fn batch_key(&self, load: &[u8], lines: &[u64], digest: u128) -> u128 {
+        let key = half_digest(&key_of(load, self.n_pieces, lines));
+        if !self.options.numbered {
+            return key;
+        }
+        // The batches of a piece share the upper half, by which `check_numbers` knows them.
+        let mut piece = key_of(load, self.n_pieces, &[]);
+        piece.extend(digest.to_le_bytes());
+        half_digest(&piece) << 64 | key >> 64
     }
 
     /// Records an invalid row, or aborts the load.
@@ -326,11 +386,12 @@ fn key_of(load: &[u8], piece: u64, lines: &[u64]) -> Vec<u8> {
 
 /// Reads the body up to the next piece; `None` at its end.
 async fn next(
-    state: &AppState,
+    tenant: &Tenant,
     mut source: Source,
     frames: &mut BodyDataStream,
 ) -> std::result::Result<(Source, Option<Load>), LoadError> {
-    let until_ms = state.clock.monotonic_ms() + MEMORY_WAIT_MS;
+    let state = tenant.state();
+    let mut waiting_since_ms = None;
     loop {
         let work = move || {
             let step = source.step();
@@ -338,33 +399,39 @@ async fn next(
         };
         let (back, step) = state.compute.run(work).await?;
         source = back;
-        match step {
-            Ok(Step::Load(load)) => return Ok((source, Some(load))),
-            Ok(Step::Over) => return Ok((source, None)),
-            Ok(Step::NeedInput) => feed(&mut source, frames).await?,
-            Err(error) if error.kind() == ErrorKind::Unavailable => {
-                if state.clock.monotonic_ms() >= until_ms {
+        let since_ms = waiting_since_ms.take();
+        match step? {
+            Step::Load(load) => return Ok((source, Some(load))),
+            Step::Over => return Ok((source, None)),
+            Step::NeedInput => feed(&mut source, frames).await?,
+            Step::Busy => {}
+            Step::Wait(error) => {
+                let now_ms = state.clock.monotonic_ms();
+                if now_ms >= *waiting_since_ms.insert(since_ms.unwrap_or(now_ms)) + MEMORY_WAIT_MS {
                     return Err(error.into());
                 }
                 sleep_ms(RETRY_MS).await;
             }
-            Err(error) => return Err(error.into()),
         }
+        // A file may take long to its first piece.
+        tenant.confirm().await?;
     }
 }
 
-/// Feeds one step's worth of the body to the source.
+/// Feeds one step's worth of the body to the source, or less if the body pauses.
 async fn feed(
     source: &mut Source,
     frames: &mut BodyDataStream,
 ) -> std::result::Result<(), LoadError> {
     let mut n_bytes = 0;
-    while n_bytes < STEP_BYTES {
-        match within_ms(IDLE_MS, frames.next()).await {
-            None => return Err(LoadError::Problem(stalled())),
+    for n_frames in 0..STEP_FRAMES {
+        let patience_ms = if n_frames == 0 { IDLE_MS } else { PAUSE_MS };
+        match within_ms(patience_ms, frames.next()).await {
+            None if n_frames == 0 => return Err(LoadError::Problem(stalled())),
+            None => break,
             Some(None) => {
                 source.end();
-                return Ok(());
+                break;
             }
             Some(Some(Ok(bytes))) => {
                 n_bytes += bytes.len();
@@ -375,6 +442,9 @@ async fn feed(
                     .with_source(error)
                     .into());
             }
+        }
+        if n_bytes >= STEP_BYTES {
+            break;
         }
     }
     Ok(())

@@ -24,11 +24,11 @@ const DISCARD_IDLE_MS: u64 = 2_000;
 impl Loader<'_> {
     /// Reads and validates the first piece without writing it.
     pub(super) async fn preview(
-        &self,
+        &mut self,
         source: Source,
         frames: &mut BodyDataStream,
     ) -> std::result::Result<LoadPreview, LoadError> {
-        let first = next(self.state, source, frames).await;
+        let first = next(self.tenant, source, frames).await;
         discard(frames).await;
         let (source, mut first) = first?;
         let mut piece = first
@@ -36,6 +36,9 @@ impl Loader<'_> {
             .map(|load| std::mem::take(&mut load.piece))
             .unwrap_or_default();
         let declared = self.declare(&source, &mut piece);
+        let n_rows = self.width.batch_rows(&piece.documents);
+        piece.documents.truncate(n_rows);
+        piece.lines.truncate(n_rows);
         let (schema, skips) = (self.schema.clone(), self.options.skips);
         let now = self.state.clock.now();
         let work = move || validate(&schema, declared, piece, skips, now);

@@ -1,18 +1,17 @@
 //! Decodes the body of a bulk load into documents.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::io::Write;
 
 use axum::http::{HeaderMap, StatusCode, header};
 use bytes::Bytes;
-use flate2::write::MultiGzDecoder;
-use zstd::stream::write::Decoder as ZstdDecoder;
 
 use super::super::dto::bulk::parse_texts;
 use super::super::error::Problem;
 use super::super::extract::half_digest;
+use super::disk::SpoolFile;
 use super::options::LoadOptions;
 use super::spool::Spool;
+use super::unpack::Decompressor;
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::files::columns::Columns;
 use crate::files::declared::TypeCoercion;
@@ -20,18 +19,16 @@ use crate::files::json::{RawDocuments, Splitter};
 use crate::files::table::{Table, TableOptions};
 use crate::files::text::Text;
 use crate::files::vectors::Vectors;
-use crate::files::{Names, PIECE_BYTES, Piece};
-use crate::runtime::{MemoryBudget, Meter, Permit};
+use crate::files::{Names, Piece, too_large};
+use crate::runtime::{Lease, MemoryBudget, Meter, Permit};
 use crate::types::document::SchemaSpec;
 use crate::types::{AttributeType, IdKind, NamespaceSchema};
 
-/// Compressed bytes decoded per step; they can expand a thousandfold.
-const UNPACKED_AT_ONCE: usize = 4 << 10;
-/// Memory limit for the documents of a piece.
+/// Memory limit for the documents of a piece of JSON.
 const PARSED_BYTES_MAX: u64 = 512 << 20;
-
-/// Estimated ratio of a table's parsed size to its input size.
-const TABLE_TIMES: u64 = 3;
+/// Bytes that a step decodes before it lets other work run, and the least that any part of the work counts as.
+const STEP_WORK_BYTES: u64 = 16 << 20;
+const PART_WORK_BYTES: u64 = 16 << 10;
 
 /// Source of documents.
 pub(super) struct Source {
@@ -44,18 +41,15 @@ pub(super) struct Source {
     text: Text,
     reader: Reader,
     budget: MemoryBudget,
+    /// Memory of the input that is in no piece yet, and of the next piece.
+    input_lease: Lease,
+    piece_lease: Lease,
     types: BTreeMap<String, AttributeType>,
     declared: TypeCoercion,
     is_keyed: bool,
     has_small_pieces: bool,
     n_notes: usize,
     has_told_encoding: bool,
-}
-
-enum Decompressor {
-    None,
-    Gzip(Box<MultiGzDecoder<Vec<u8>>>),
-    Zstd(Box<ZstdDecoder<'static, Vec<u8>>>),
 }
 
 enum Reader {
@@ -89,7 +83,41 @@ pub(super) enum Step {
     Load(Load),
     /// More of the body is needed.
     NeedInput,
+    /// The step has done its share of work without a result.
+    Busy,
+    /// Memory is short; the step can be repeated.
+    Wait(Error),
     Over,
+}
+
+/// The outcome of a call to a reader.
+pub(super) enum Next<T> {
+    Ready(T),
+    /// The reader has worked through this many bytes, and has no result yet.
+    Busy(u64),
+    /// All input so far has been used.
+    NeedInput,
+}
+
+/// Resizes a lease for `what`, a part of a file that cannot be split. Errors: `TooLarge`, `Unavailable`.
+pub(super) fn reserve(lease: &mut Lease, bytes: u64, what: &str, way_out: &str) -> Result<()> {
+    if bytes > lease.capacity() {
+        let way_out = format!("{way_out}, or raise `server.max_inflight_body_bytes`");
+        return Err(too_large(
+            what,
+            lease.capacity(),
+            bytes,
+            "bytes in memory",
+            &way_out,
+        ));
+    }
+    lease.resize(bytes)
+}
+
+/// Resizes the lease of a piece. Errors: `Unavailable`.
+pub(super) fn reserve_piece(lease: &mut Lease, memory: u64) -> Result<()> {
+    // Pieces have the same bounds on every server, so that a load can be resumed anywhere. A small budget must still hold two.
+    lease.resize(memory.min(lease.capacity() / 3))
 }
 
 impl Source {
@@ -101,6 +129,7 @@ impl Source {
         options: &LoadOptions,
         schema: &NamespaceSchema,
         budget: MemoryBudget,
+        file: SpoolFile,
         is_keyed: bool,
     ) -> std::result::Result<Self, Problem> {
         let mut types: BTreeMap<String, AttributeType> = schema
@@ -130,19 +159,26 @@ impl Source {
             Format::Vectors => Reader::Vectors(Vectors::default()),
             Format::Columns => {
                 let columns = Columns::new(options.names.clone(), options.numbered);
-                Reader::Spooled(Box::new(Spool::new(columns, is_keyed)?))
+                Reader::Spooled(Box::new(Spool::new(
+                    columns,
+                    file,
+                    budget.clone(),
+                    is_keyed,
+                )))
             }
         };
         Ok(Self {
             waiting: VecDeque::new(),
             has_ended: false,
             is_read: false,
-            compression: decompressor_for(headers)?,
+            compression: Decompressor::new(headers)?,
             text: match &options.encoding {
                 Some(name) => Text::in_encoding(name)?,
                 None => Text::default(),
             },
             reader,
+            input_lease: Lease::new(budget.clone()),
+            piece_lease: Lease::new(budget.clone()),
             budget,
             declared: TypeCoercion::new(&types),
             types,
@@ -169,36 +205,42 @@ impl Source {
 
     /// Runs the next decoding step. Call it on a compute thread.
     ///
-    /// Errors: `InvalidRequest` for invalid input; `Unavailable` if memory is short, in which case the step can be retried.
+    /// Errors: `InvalidRequest` or `TooLarge` for the input; as `SpoolFile::append`.
     pub(super) fn step(&mut self) -> Result<Step> {
-        loop {
-            if let Some(load) = self.load()? {
-                return Ok(Step::Load(load));
-            }
-            if self.is_read {
-                return Ok(Step::Over);
-            }
-            match self.waiting.pop_front() {
-                Some(mut bytes) => {
-                    let n_now = match self.compression {
-                        Decompressor::None => bytes.len(),
-                        _ => bytes.len().min(UNPACKED_AT_ONCE),
-                    };
-                    let now = bytes.split_to(n_now);
-                    if !bytes.is_empty() {
-                        self.waiting.push_front(bytes);
-                    }
-                    let plain = self.compression.unpack(now)?;
-                    self.read(&plain, false)?;
+        let mut work = 0;
+        while work < STEP_WORK_BYTES {
+            let bytes = match self.load() {
+                Ok(Next::Ready(load)) => return Ok(Step::Load(load)),
+                Ok(Next::Busy(bytes)) => bytes,
+                Ok(Next::NeedInput) if self.is_read => return Ok(Step::Over),
+                Ok(Next::NeedInput) if self.waiting.is_empty() && !self.has_ended => {
+                    return Ok(Step::NeedInput);
                 }
-                None if self.has_ended => {
-                    let plain = self.compression.finish()?;
-                    self.read(&plain, true)?;
-                    self.is_read = true;
+                Ok(Next::NeedInput) => self.unpack()?,
+                Err(error) if error.kind() == ErrorKind::Unavailable => {
+                    return Ok(Step::Wait(error));
                 }
-                None => return Ok(Step::NeedInput),
-            }
+                Err(error) => return Err(error),
+            };
+            work += bytes.max(PART_WORK_BYTES);
         }
+        Ok(Step::Busy)
+    }
+
+    /// Hands the next part of the body to the reader, and returns its bytes.
+    fn unpack(&mut self) -> Result<u64> {
+        let plain = match self.waiting.front_mut() {
+            Some(packed) => self.compression.unpack(packed)?,
+            None => {
+                self.is_read = true;
+                self.compression.finish()?
+            }
+        };
+        if self.waiting.front().is_some_and(Bytes::is_empty) {
+            self.waiting.pop_front();
+        }
+        self.read(&plain, self.is_read)?;
+        Ok(plain.len() as u64)
     }
 
     fn read(&mut self, plain: &[u8], is_last: bool) -> Result<()> {
@@ -209,10 +251,10 @@ impl Source {
             }
             Reader::Spooled(spool) => {
                 spool.push(plain)?;
-                return match is_last {
-                    true => spool.open(),
-                    false => Ok(()),
-                };
+                if is_last {
+                    spool.end();
+                }
+                return Ok(());
             }
             Reader::Json { .. } | Reader::Table(_) => {}
         }
@@ -226,7 +268,27 @@ impl Source {
         Ok(())
     }
 
-    fn load(&mut self) -> Result<Option<Load>> {
+    /// Memory of the input that is in no piece yet, bytes.
+    fn input_bytes(&self) -> u64 {
+        let waiting = match &self.reader {
+            Reader::Json {
+                splitter, texts, ..
+            } => splitter.waiting_bytes() + texts.as_ref().map_or(0, |texts| texts.list.len()),
+            Reader::Table(table) => table.waiting_bytes(),
+            Reader::Vectors(vectors) => vectors.waiting_bytes(),
+            Reader::Spooled(_) => 0,
+        };
+        (waiting + self.compression.memory()) as u64
+    }
+
+    fn load(&mut self) -> Result<Next<Load>> {
+        let bytes = self.input_bytes();
+        reserve(
+            &mut self.input_lease,
+            bytes,
+            "a document or the window of zstd",
+            "send smaller ones",
+        )?;
         let meter = Meter::new(self.budget.clone(), 0, PARSED_BYTES_MAX);
         let (mut piece, digest, bytes) = match &mut self.reader {
             Reader::Json {
@@ -240,7 +302,7 @@ impl Source {
                     *texts = splitter.piece(self.is_read)?;
                 }
                 let Some(waiting) = texts.as_ref() else {
-                    return Ok(None);
+                    return Ok(Next::NeedInput);
                 };
                 let types = &self.types;
                 let keeps_object =
@@ -253,18 +315,18 @@ impl Source {
                 (piece, digest, bytes)
             }
             Reader::Table(table) => {
-                meter.charge(TABLE_TIMES * PIECE_BYTES as u64)?;
+                reserve_piece(&mut self.piece_lease, table.next_memory(self.is_read)?)?;
                 let Some((mut piece, text)) = table.piece(self.is_read)? else {
-                    return Ok(None);
+                    return Ok(Next::NeedInput);
                 };
                 piece.notes = table.notes()[self.n_notes..].to_vec();
                 self.n_notes = table.notes().len();
                 (piece, self.is_keyed.then(|| half_digest(&text)), text.len())
             }
             Reader::Vectors(vectors) => {
-                meter.charge(TABLE_TIMES * PIECE_BYTES as u64)?;
+                reserve_piece(&mut self.piece_lease, vectors.next_memory(self.is_read)?)?;
                 let Some((piece, bytes)) = vectors.piece(self.is_read)? else {
-                    return Ok(None);
+                    return Ok(Next::NeedInput);
                 };
                 (
                     piece,
@@ -273,11 +335,11 @@ impl Source {
                 )
             }
             Reader::Spooled(spool) => {
-                meter.charge(TABLE_TIMES * PIECE_BYTES as u64)?;
-                let Some((piece, bytes)) = spool.piece(self.has_small_pieces)? else {
-                    return Ok(None);
-                };
-                (piece, Some(spool.digest()), bytes)
+                match spool.piece(self.has_small_pieces, &mut self.piece_lease)? {
+                    Next::Ready((piece, bytes)) => (piece, Some(spool.digest()), bytes),
+                    Next::Busy(bytes) => return Ok(Next::Busy(bytes)),
+                    Next::NeedInput => return Ok(Next::NeedInput),
+                }
             }
         };
         if let Some(encoding) = self.text.guessed().filter(|_| !self.has_told_encoding) {
@@ -285,11 +347,13 @@ impl Source {
             piece.notes.push(format!("the text was read as {encoding}"));
         }
         self.declared.apply(&mut piece.documents);
-        Ok(Some(Load {
+        let mut permits = meter.into_permits();
+        permits.extend(self.piece_lease.take());
+        Ok(Next::Ready(Load {
             piece,
             digest: digest.unwrap_or_default(),
             bytes,
-            _permits: meter.into_permits(),
+            _permits: permits,
         }))
     }
 
@@ -301,49 +365,6 @@ impl Source {
             Reader::Spooled(spool) => spool.schema(),
         }
     }
-}
-
-impl Decompressor {
-    fn unpack(&mut self, bytes: Bytes) -> Result<Bytes> {
-        let out = match self {
-            Self::None => return Ok(bytes),
-            Self::Gzip(decoder) => {
-                decoder
-                    .write_all(&bytes)
-                    .map_err(|error| broken("gzip", error))?;
-                decoder.get_mut()
-            }
-            Self::Zstd(decoder) => {
-                decoder
-                    .write_all(&bytes)
-                    .map_err(|error| broken("zstd", error))?;
-                decoder.get_mut()
-            }
-        };
-        Ok(std::mem::take(out).into())
-    }
-
-    fn finish(&mut self) -> Result<Bytes> {
-        let out = match self {
-            Self::None => return Ok(Bytes::new()),
-            Self::Gzip(decoder) => {
-                decoder
-                    .try_finish()
-                    .map_err(|error| broken("gzip", error))?;
-                decoder.get_mut()
-            }
-            Self::Zstd(decoder) => {
-                decoder.flush().map_err(|error| broken("zstd", error))?;
-                decoder.get_mut()
-            }
-        };
-        Ok(std::mem::take(out).into())
-    }
-}
-
-fn broken(compression: &str, error: std::io::Error) -> Error {
-    let message = format!("the body is not {compression}, or is truncated");
-    Error::invalid(message).with_source(error)
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -392,36 +413,6 @@ fn format_of(headers: &HeaderMap, options: &LoadOptions) -> std::result::Result<
                  application/vnd.apache.arrow.stream, found `{found}`; or set the format in the query string (`format=csv`)"
             );
             let error = Error::new(ErrorKind::InvalidRequest, Code::UnsupportedFormat, message);
-            Err(Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, error))
-        }
-    }
-}
-
-fn decompressor_for(headers: &HeaderMap) -> std::result::Result<Decompressor, Problem> {
-    let value = headers.get(header::CONTENT_ENCODING);
-    let name = value.map_or("", |value| value.to_str().unwrap_or("?").trim());
-    match name.to_ascii_lowercase().as_str() {
-        "" | "identity" => Ok(Decompressor::None),
-        "gzip" | "x-gzip" => Ok(Decompressor::Gzip(Box::new(
-            MultiGzDecoder::new(Vec::new()),
-        ))),
-        "zstd" => {
-            let decoder = ZstdDecoder::new(Vec::new());
-            let decoder = decoder.map_err(|error| {
-                Error::internal("cannot create a zstd decoder").with_source(error)
-            })?;
-            Ok(Decompressor::Zstd(Box::new(decoder)))
-        }
-        other => {
-            let found: String = other.chars().take(100).collect();
-            let message = format!(
-                "unsupported `Content-Encoding`: expected gzip, zstd or identity, found `{found}`"
-            );
-            let error = Error::new(
-                ErrorKind::InvalidRequest,
-                Code::UnsupportedEncoding,
-                message,
-            );
             Err(Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, error))
         }
     }

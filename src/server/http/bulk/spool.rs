@@ -2,133 +2,191 @@
 //! idempotency key needs the digest of its whole body: these are kept in a temporary file until they are complete.
 
 use std::collections::VecDeque;
-use std::fs::File;
-use std::io::{BufReader, Read, Seek, Write};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use arrow_array::{Array, RecordBatch, RecordBatchReader};
-use arrow_buffer::Buffer;
-use arrow_ipc::reader::{FileReader, StreamDecoder, StreamReader};
-use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
+use arrow_array::RecordBatch;
 use sha2::{Digest, Sha256};
 
 use super::super::extract::half_of;
+use super::disk::SpoolFile;
+use super::messages::{self, Messages};
+use super::row_groups::{self, RowGroups};
+use super::source::{Next, reserve_piece};
 use crate::error::{Error, Result};
 use crate::files::columns::Columns;
-use crate::files::{PIECE_BYTES, Piece};
-use crate::types::document::SchemaSpec;
+use crate::files::ipc::not_arrow;
+use crate::files::size::Size;
+use crate::files::{PIECE_ROWS, Piece};
+use crate::runtime::{Lease, MemoryBudget};
+use crate::types::document::{RawValue, SchemaSpec};
 
-/// Rows that are decoded at a time.
-const BATCH_ROWS: usize = 4_096;
+/// Rows per piece of a Parquet file.
+const PARQUET_PIECE_ROWS: usize = 4_096;
 /// Rows per small piece. A segment accepts batches half this size without copying.
 const SMALL_PIECE_ROWS: usize = 2_048;
-const PARQUET_MAGIC: &[u8] = b"PAR1";
-const ARROW_MAGIC: &[u8] = b"ARROW1";
-/// First byte of a message in an Arrow stream.
-const STREAM_MARKER: u8 = 0xff;
 
-/// A body spooled to an anonymous temporary file, which is deleted on drop.
+/// Converter from a body to pieces.
 pub(super) struct Spool {
-    file: File,
+    file: SpoolFile,
     /// Hash of the body, if the load has an idempotency key.
     sum: Option<Sha256>,
-    has_begun: bool,
-    stream: Option<StreamDecoder>,
     digest: u128,
+    is_complete: bool,
+    batches: Batches,
+    budget: MemoryBudget,
     columns: Columns,
-    batches: Option<Box<dyn RecordBatchReader + Send>>,
-    /// Batch slices not yet converted to pieces, with their sizes in bytes.
-    parts: VecDeque<(RecordBatch, usize)>,
+    /// The rows of the last batch that are in no piece yet.
+    rest: Option<RecordBatch>,
+    /// The piece that is being filled, and its size.
+    piece: Piece,
+    size: Size,
+}
+
+/// The source of batches.
+enum Batches {
+    /// The format is not known yet.
+    Unopened,
+    /// A stream, and its bytes that have arrived but not been read.
+    Stream(Messages, VecDeque<u8>),
+    Arrow(Messages),
+    Parquet(Box<RowGroups>),
 }
 
 impl Spool {
-    /// Errors: `Internal` if the temporary file cannot be created.
-    pub(super) fn new(columns: Columns, is_keyed: bool) -> Result<Self> {
-        Ok(Self {
-            file: tempfile::tempfile().map_err(no_room)?,
+    pub(super) fn new(
+        columns: Columns,
+        file: SpoolFile,
+        budget: MemoryBudget,
+        is_keyed: bool,
+    ) -> Self {
+        Self {
+            file,
             sum: is_keyed.then(Sha256::new),
-            has_begun: false,
-            stream: None,
             digest: 0,
+            is_complete: false,
+            batches: Batches::Unopened,
+            budget,
             columns,
-            batches: None,
-            parts: VecDeque::new(),
-        })
+            rest: None,
+            piece: Piece::default(),
+            size: Size::default(),
+        }
     }
 
+    /// Appends input. Errors: as `SpoolFile::append`.
     pub(super) fn push(&mut self, bytes: &[u8]) -> Result<()> {
-        match &mut self.sum {
-            Some(sum) => sum.update(bytes),
-            None if !self.has_begun && bytes.first() == Some(&STREAM_MARKER) => {
-                self.stream = Some(StreamDecoder::new())
-            }
-            None => {}
+        if let Batches::Stream(_, waiting) = &mut self.batches {
+            waiting.extend(bytes);
+            return Ok(());
         }
-        self.has_begun |= !bytes.is_empty();
-        let Some(stream) = &mut self.stream else {
-            return self.file.write_all(bytes).map_err(no_room);
-        };
-        let mut rest = Buffer::from(bytes);
-        while !rest.is_empty() {
-            let batch = stream
-                .decode(&mut rest)
-                .map_err(|error| damaged("Arrow", error))?;
-            self.parts.extend(batch.iter().flat_map(parts));
+        if let Some(sum) = &mut self.sum {
+            sum.update(bytes);
+        } else if self.file.bytes() == 0 && bytes.first() == messages::MARKER.first() {
+            let messages = Messages::of_stream(Lease::new(self.budget.clone()));
+            self.batches = Batches::Stream(messages, bytes.to_vec().into());
+            return Ok(());
         }
-        Ok(())
+        self.file.append(bytes)
     }
 
-    /// Opens the completed file for reading. Errors: `InvalidRequest` if it is corrupt or in another format.
-    pub(super) fn open(&mut self) -> Result<()> {
-        if let Some(stream) = &mut self.stream {
-            return stream.finish().map_err(|error| damaged("Arrow", error));
-        }
+    /// Marks the end of input.
+    pub(super) fn end(&mut self) {
+        self.is_complete = true;
         self.digest = self
             .sum
             .take()
             .map_or(0, |sum| half_of(sum.finalize().into()));
-        let mut magic = Vec::new();
-        self.file.rewind().map_err(no_room)?;
-        let file = self.file.try_clone().map_err(no_room)?;
-        file.take(ARROW_MAGIC.len() as u64)
-            .read_to_end(&mut magic)
-            .map_err(no_room)?;
-        self.file.rewind().map_err(no_room)?;
-        let file = self.file.try_clone().map_err(no_room)?;
-        self.batches = Some(if magic.starts_with(PARQUET_MAGIC) {
-            let builder = ParquetRecordBatchReaderBuilder::try_new(file);
-            let reader = builder.and_then(|builder| builder.with_batch_size(BATCH_ROWS).build());
-            Box::new(reader.map_err(|error| damaged("Parquet", error))?)
-        } else if magic.starts_with(ARROW_MAGIC) {
-            let reader = FileReader::try_new(BufReader::new(file), None);
-            Box::new(reader.map_err(|error| damaged("Arrow", error))?)
-        } else {
-            let reader = StreamReader::try_new(BufReader::new(file), None);
-            Box::new(reader.map_err(|error| damaged("Arrow or Parquet", error))?)
-        });
-        Ok(())
     }
 
-    /// Returns the next piece and its size in memory; `None` if more input is needed or none is left.
-    pub(super) fn piece(&mut self, is_small: bool) -> Result<Option<(Piece, usize)>> {
-        while self.parts.is_empty() {
-            let Some(batch) = self.batches.as_mut().and_then(Iterator::next) else {
-                return Ok(None);
-            };
-            self.parts = parts(&batch.map_err(|error| damaged("valid Arrow or Parquet", error))?);
-        }
-        let Some((mut part, mut bytes)) = self.parts.pop_front() else {
-            return Ok(None);
+    /// Works towards the next piece, which comes with the bytes of its values. `lease` grows with its documents.
+    ///
+    /// Errors: `InvalidRequest`, `TooLarge`; `Unavailable` if memory is short, in which case the call can be repeated.
+    pub(super) fn piece(
+        &mut self,
+        is_small: bool,
+        lease: &mut Lease,
+    ) -> Result<Next<(Piece, usize)>> {
+        // The libraries panic on some invalid input. The error ends the load, so their state is not used again.
+        let next = catch_unwind(AssertUnwindSafe(|| self.fill(is_small, lease)));
+        next.unwrap_or_else(|_| Err(not_arrow("the decoder panicked")))
+    }
+
+    fn fill(&mut self, is_small: bool, lease: &mut Lease) -> Result<Next<(Piece, usize)>> {
+        let batch = match &self.rest {
+            Some(rest) => rest.clone(),
+            None => match self.next_batch()? {
+                Next::Ready(batch) if batch.num_rows() == 0 => {
+                    return Ok(Next::Busy(batch.get_array_memory_size() as u64));
+                }
+                Next::Ready(batch) => self.rest.insert(batch).clone(),
+                Next::Busy(bytes) => return Ok(Next::Busy(bytes)),
+                Next::NeedInput if self.piece.documents.is_empty() => return Ok(Next::NeedInput),
+                Next::NeedInput => return self.take_piece(),
+            },
         };
-        if is_small && part.num_rows() > SMALL_PIECE_ROWS {
-            let (n_left, row_bytes) = (part.num_rows() - SMALL_PIECE_ROWS, bytes / part.num_rows());
-            self.parts
-                .push_front((part.slice(SMALL_PIECE_ROWS, n_left), n_left * row_bytes));
-            (part, bytes) = (
-                part.slice(0, SMALL_PIECE_ROWS),
-                SMALL_PIECE_ROWS * row_bytes,
-            );
+        let is_parquet = matches!(self.batches, Batches::Parquet(_));
+        let rows_max = match (is_small, is_parquet) {
+            (true, _) => SMALL_PIECE_ROWS,
+            (false, true) => PARQUET_PIECE_ROWS,
+            (false, false) => PIECE_ROWS,
+        };
+        let (mut size, rows_free) = (
+            self.size,
+            rows_max.saturating_sub(self.piece.documents.len()),
+        );
+        let n_rows = size.fill(&batch, rows_free)?;
+        reserve_piece(lease, size.memory)?;
+        let mut part = self.columns.piece(&batch.slice(0, n_rows))?;
+        self.piece.documents.append(&mut part.documents);
+        self.piece.lines.append(&mut part.lines);
+        let (added, n_left) = (size.memory - self.size.memory, batch.num_rows() - n_rows);
+        (self.size, self.rest) = (size, (n_left > 0).then(|| batch.slice(n_rows, n_left)));
+        // The batches of Parquet are as small as its row groups and its largest rows require.
+        if is_parquet && n_left == 0 && n_rows < rows_free {
+            return Ok(Next::Busy(added));
         }
-        Ok(Some((self.columns.piece(&part)?, bytes)))
+        self.take_piece()
+    }
+
+    fn take_piece(&mut self) -> Result<Next<(Piece, usize)>> {
+        let (piece, size) = (
+            std::mem::take(&mut self.piece),
+            std::mem::take(&mut self.size),
+        );
+        if matches!(&self.batches, Batches::Parquet(groups) if groups.has_unchecked_text()) {
+            for (document, line) in piece.documents.iter().zip(&piece.lines) {
+                if !(is_utf8(&document.id)
+                    && document.attributes.iter().all(|(_, value)| is_utf8(value)))
+                {
+                    return Err(Error::invalid(format!(
+                        "row {line}: expected text in UTF-8, found other bytes"
+                    )));
+                }
+            }
+        }
+        Ok(Next::Ready((piece, size.bytes as usize)))
+    }
+
+    fn next_batch(&mut self) -> Result<Next<RecordBatch>> {
+        match &mut self.batches {
+            Batches::Stream(messages, waiting) => messages.next(waiting, self.is_complete),
+            Batches::Arrow(messages) => messages.next_of(&mut self.file),
+            Batches::Parquet(groups) => groups.next(&mut self.file),
+            Batches::Unopened if !self.is_complete => Ok(Next::NeedInput),
+            Batches::Unopened => {
+                let lease = Lease::new(self.budget.clone());
+                let magic = self.file.read(0, messages::MAGIC.len() as u64)?;
+                self.batches = if magic.starts_with(row_groups::MAGIC) {
+                    Batches::Parquet(Box::new(RowGroups::open(&mut self.file, lease)?))
+                } else if magic == messages::MAGIC {
+                    Batches::Arrow(Messages::of_file(&mut self.file, lease)?)
+                } else {
+                    self.file.seek(0)?;
+                    Batches::Arrow(Messages::of_stream(lease))
+                };
+                Ok(Next::Busy(0))
+            }
+        }
     }
 
     /// Digest of the completed file.
@@ -141,29 +199,12 @@ impl Spool {
     }
 }
 
-/// Splits a batch into piece-sized slices.
-fn parts(batch: &RecordBatch) -> VecDeque<(RecordBatch, usize)> {
-    // Columns may share a buffer, so count only each column's slice of it.
-    let columns = batch.columns().iter();
-    let sizes = columns.map(|column| column.to_data().get_slice_memory_size().unwrap_or(0));
-    let row_bytes = (sizes.sum::<usize>() / batch.num_rows().max(1)).max(1);
-    let n_rows = (PIECE_BYTES / row_bytes).max(1);
-    let starts = (0..batch.num_rows()).step_by(n_rows);
-    let part = |start| {
-        let part = batch.slice(start, n_rows.min(batch.num_rows() - start));
-        let bytes = part.num_rows() * row_bytes;
-        (part, bytes)
-    };
-    starts.map(part).collect()
-}
-
-fn no_room(error: std::io::Error) -> Error {
-    // Not retryable: the bytes received so far are lost.
-    Error::internal("cannot spool the body to a temporary file").with_source(error)
-}
-
-fn damaged(format: &str, error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error {
-    Error::invalid(format!("the body is not {format}, or is truncated")).with_source(error)
+fn is_utf8(value: &RawValue) -> bool {
+    match value {
+        RawValue::String(text) => std::str::from_utf8(text.as_bytes()).is_ok(),
+        RawValue::Array(items) => items.iter().all(is_utf8),
+        _ => true,
+    }
 }
 
 #[cfg(test)]
@@ -175,7 +216,29 @@ mod tests {
 
     use super::*;
     use crate::files::Names;
-    use crate::types::document::RawValue;
+
+    fn budget() -> MemoryBudget {
+        MemoryBudget::new("tests", 1 << 30, 0)
+    }
+
+    fn spool(is_keyed: bool) -> Spool {
+        Spool::new(
+            Columns::new(Names::default(), false),
+            SpoolFile::unlimited(),
+            budget(),
+            is_keyed,
+        )
+    }
+
+    fn next(spool: &mut Spool, is_small: bool) -> Result<Option<(Piece, usize)>> {
+        loop {
+            match spool.piece(is_small, &mut Lease::new(budget()))? {
+                Next::Ready(piece) => return Ok(Some(piece)),
+                Next::Busy(_) => {}
+                Next::NeedInput => return Ok(None),
+            }
+        }
+    }
 
     #[test]
     fn arrow_stream_gives_rows_as_it_arrives_and_is_refused_where_it_breaks_off() {
@@ -189,17 +252,17 @@ mod tests {
         for frame_bytes in [1, 7, stream.len()] {
             // The end marker has 8 bytes, and is optional.
             for (cut, expected) in [(0, (200, true)), (8, (200, true)), (50, (100, false))] {
-                let mut spool =
-                    Spool::new(Columns::new(Names::default(), false), false).expect("a file");
+                let mut spool = spool(false);
                 let mut n_rows = 0;
                 for frame in stream[..stream.len() - cut].chunks(frame_bytes) {
                     spool.push(frame).expect("Arrow");
-                    while let Some((piece, _)) = spool.piece(false).expect("rows") {
+                    while let Some((piece, _)) = next(&mut spool, false).expect("rows") {
                         n_rows += piece.documents.len();
                     }
                 }
+                spool.end();
                 assert_eq!(
-                    (n_rows, spool.open().is_ok()),
+                    (n_rows, next(&mut spool, false).is_ok()),
                     expected,
                     "frames of {frame_bytes}, {cut} cut"
                 );
@@ -213,7 +276,7 @@ mod tests {
         let batch = RecordBatch::try_from_iter([("id", ids)]).expect("a batch");
         let mut stream = StreamWriter::try_new(Vec::new(), &batch.schema()).expect("a stream");
         stream.write(&batch).expect("written");
-        let mut spool = Spool::new(Columns::new(Names::default(), false), false).expect("a file");
+        let mut spool = spool(false);
         spool
             .push(&stream.into_inner().expect("whole"))
             .expect("Arrow");
@@ -222,7 +285,7 @@ mod tests {
             (true, 2_048..4_096),
             (false, 4_096..9_000),
         ] {
-            let (piece, bytes) = spool.piece(is_small).expect("rows").expect("a piece");
+            let (piece, bytes) = next(&mut spool, is_small).expect("rows").expect("a piece");
             assert_eq!(bytes, 8 * piece.documents.len());
             assert!(
                 piece
@@ -243,13 +306,13 @@ mod tests {
         let batch = RecordBatch::try_from_iter([("id", ids), ("t", texts)]).expect("a batch");
         let mut file = StreamWriter::try_new(Vec::new(), &batch.schema()).expect("a file");
         file.write(&batch).expect("written");
-        let mut spool = Spool::new(Columns::new(Names::default(), false), true).expect("a file");
+        let mut spool = spool(true);
         spool
             .push(&file.into_inner().expect("whole"))
             .expect("kept");
-        spool.open().expect("it is whole");
+        spool.end();
         let mut sizes = Vec::new();
-        while let Some((piece, _)) = spool.piece(false).expect("rows") {
+        while let Some((piece, _)) = next(&mut spool, false).expect("rows") {
             sizes.push(piece.documents.len() as u64);
         }
         assert_eq!(sizes.iter().sum::<u64>(), n_rows);

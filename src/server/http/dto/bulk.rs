@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::json::{self, Scope};
+use super::json::{self, HEAP_BYTES, Scope};
 use super::rows::{Row, Rows};
 use super::value::Names;
 use crate::error::{Error, ErrorKind, Result};
@@ -10,6 +10,7 @@ use crate::files::json::RawDocuments;
 use crate::files::{Failure, Names as ColumnNames, Piece};
 use crate::runtime::Meter;
 use crate::types::document::{Document, RawValue};
+use crate::types::limits;
 
 /// The field whose entries are attributes of the document itself: `{"id": 1, "vector": [..], "attributes": {..}}`.
 const ATTRIBUTES: &str = "attributes";
@@ -52,16 +53,19 @@ pub(in crate::http) fn parse_texts(
                         piece.lines.push(*line);
                     }
                     Err(error) if is_memory_error(&error) => return Err(error),
-                    Err(error) => piece.failures.push(Failure {
-                        line: *line,
-                        error: error.message().replacen("the body", "the document", 1),
-                    }),
+                    Err(error) => {
+                        meter.charge((size_of::<Failure>() + error.message().len()) as u64)?;
+                        piece.failures.push(Failure {
+                            line: *line,
+                            error: error.message().replacen("the body", "the document", 1),
+                        });
+                    }
                 }
             }
         }
     }
     for document in &mut piece.documents {
-        if let Some(name) = flatten(document, names, keeps_object)
+        if let Some(name) = flatten(document, names, keeps_object, meter)?
             && piece.notes.is_empty()
         {
             let note = format!(
@@ -105,12 +109,13 @@ fn flatten(
     document: &mut Document,
     names: &ColumnNames,
     keeps_object: &dyn Fn(&str) -> bool,
-) -> Option<Arc<str>> {
+    meter: &Meter,
+) -> Result<Option<Arc<str>>> {
     let is_flat = |(name, value): &(Arc<str>, RawValue)| {
         !names.renamed.contains_key(&**name) && !matches!(value, RawValue::Object(_))
     };
     if document.attributes.iter().all(is_flat) {
-        return None;
+        return Ok(None);
     }
     let mut made = None;
     let mut flat = Vec::with_capacity(document.attributes.len());
@@ -118,34 +123,40 @@ fn flatten(
         match value {
             RawValue::Object(entries) if &*name == ATTRIBUTES => {
                 for (name, value) in entries {
-                    unfold(names.of(&name), value, keeps_object, &mut flat);
+                    unfold(names.of(&name), value, keeps_object, meter, &mut flat)?;
                 }
             }
             value => {
                 let is_object = matches!(value, RawValue::Object(_)) && !keeps_object(&name);
-                unfold(names.of(&name), value, keeps_object, &mut flat);
+                unfold(names.of(&name), value, keeps_object, meter, &mut flat)?;
                 let last = flat.last().filter(|_| is_object);
                 made = last.map(|(name, _)| Arc::clone(name)).or(made);
             }
         }
     }
     document.attributes = flat;
-    made
+    Ok(made)
 }
 
 fn unfold(
     name: Arc<str>,
     value: RawValue,
     keeps_object: &dyn Fn(&str) -> bool,
+    meter: &Meter,
     flat: &mut Vec<(Arc<str>, RawValue)>,
-) {
+) -> Result<()> {
     match value {
-        RawValue::Object(entries) if !keeps_object(&name) => {
+        // Each entry repeats the name. One that is too long already is left for the write to refuse.
+        RawValue::Object(entries)
+            if !keeps_object(&name) && name.len() <= limits::ATTRIBUTE_NAME_BYTES_MAX =>
+        {
             for (inner, value) in entries {
+                meter.charge((name.len() + inner.len() + HEAP_BYTES) as u64)?;
                 let name = Arc::from(format!("{name}.{inner}"));
-                unfold(name, value, keeps_object, flat);
+                unfold(name, value, keeps_object, meter, flat)?;
             }
         }
         value => flat.push((name, value)),
     }
+    Ok(())
 }

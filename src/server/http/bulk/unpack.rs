@@ -1,0 +1,118 @@
+//! Decompresses a body in parts of bounded size, however far it expands.
+
+use std::io::Write;
+
+use axum::http::{HeaderMap, StatusCode, header};
+use bytes::{Buf, Bytes};
+use flate2::write::MultiGzDecoder;
+use zstd::zstd_safe::{DCtx, InBuffer, OutBuffer, get_error_name};
+
+use super::super::error::Problem;
+use crate::error::{Code, Error, ErrorKind, Result};
+use crate::files::damaged;
+
+/// Bytes of a part, about.
+const PART_BYTES: usize = 1 << 20;
+
+/// The decoder for a `Content-Encoding`.
+pub(super) enum Decompressor {
+    None,
+    Gzip(Box<MultiGzDecoder<Vec<u8>>>),
+    Zstd {
+        /// By default it refuses windows above 128 MiB.
+        context: DCtx<'static>,
+        is_within_frame: bool,
+    },
+}
+
+impl Decompressor {
+    /// Errors: 415 for an unsupported encoding.
+    pub(super) fn new(headers: &HeaderMap) -> std::result::Result<Self, Problem> {
+        let value = headers.get(header::CONTENT_ENCODING);
+        let name = value.map_or("", |value| value.to_str().unwrap_or("?").trim());
+        match name.to_ascii_lowercase().as_str() {
+            "" | "identity" => Ok(Self::None),
+            "gzip" | "x-gzip" => Ok(Self::Gzip(Box::new(MultiGzDecoder::new(Vec::new())))),
+            "zstd" => Ok(Self::Zstd {
+                context: DCtx::try_create()
+                    .ok_or_else(|| Error::internal("cannot create a zstd decoder"))?,
+                is_within_frame: false,
+            }),
+            other => {
+                let found: String = other.chars().take(100).collect();
+                let message = format!(
+                    "unsupported `Content-Encoding`: expected gzip, zstd or identity, found `{found}`"
+                );
+                let error = Error::new(
+                    ErrorKind::InvalidRequest,
+                    Code::UnsupportedEncoding,
+                    message,
+                );
+                Err(Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, error))
+            }
+        }
+    }
+
+    /// Memory of the window, bytes.
+    pub(super) fn memory(&self) -> usize {
+        match self {
+            Self::None | Self::Gzip(_) => 0,
+            Self::Zstd { context, .. } => context.sizeof(),
+        }
+    }
+
+    /// Returns the next part, and removes its source from `packed`. Errors: `InvalidRequest`.
+    pub(super) fn unpack(&mut self, packed: &mut Bytes) -> Result<Bytes> {
+        match self {
+            _ if packed.is_empty() => Ok(Bytes::new()),
+            Self::None => Ok(packed.split_to(packed.len().min(PART_BYTES))),
+            Self::Gzip(decoder) => {
+                // A write decodes no more than the decoder's own small buffer holds.
+                while !packed.is_empty() && decoder.get_ref().len() < PART_BYTES {
+                    match decoder
+                        .write(packed)
+                        .map_err(|error| damaged("gzip", error))?
+                    {
+                        0 => return Err(damaged("gzip", "bytes follow its end")),
+                        n_bytes => packed.advance(n_bytes),
+                    }
+                }
+                Ok(std::mem::take(decoder.get_mut()).into())
+            }
+            Self::Zstd {
+                context,
+                is_within_frame,
+            } => {
+                let (mut plain, mut input) =
+                    (Vec::with_capacity(PART_BYTES), InBuffer::around(packed));
+                let expected =
+                    context.decompress_stream(&mut OutBuffer::around(&mut plain), &mut input);
+                let expected = expected.map_err(|code| damaged("zstd", get_error_name(code)))?;
+                let n_bytes = input.pos();
+                // The decoder keeps back the last byte of a frame until all of its output is taken.
+                if n_bytes > 0 {
+                    *is_within_frame = expected > 0;
+                }
+                packed.advance(n_bytes);
+                Ok(plain.into())
+            }
+        }
+    }
+
+    /// Returns the last part. Errors: `InvalidRequest` if the body is truncated.
+    pub(super) fn finish(&mut self) -> Result<Bytes> {
+        match self {
+            Self::Gzip(decoder) => {
+                decoder
+                    .try_finish()
+                    .map_err(|error| damaged("gzip", error))?;
+                Ok(std::mem::take(decoder.get_mut()).into())
+            }
+            Self::Zstd {
+                is_within_frame: true,
+                ..
+            } => Err(damaged("zstd", "it ends within a frame")),
+            Self::None | Self::Zstd { .. } => Ok(Bytes::new()),
+        }
+    }
+}
