@@ -9,7 +9,10 @@ use flate2::write::GzEncoder;
 use futures::stream;
 use serde_json::{Value, json};
 
+use crate::fuzz_targets::seeds;
 use crate::{app, request, send};
+
+mod numbers;
 
 const BULK: &str = "/v1/namespaces/ns/bulk";
 const QUERY: &str = "/v2/namespaces/ns/query";
@@ -446,4 +449,89 @@ async fn rows_without_ids_are_numbered_across_batches_in_each_text_format() {
                 .all(|row| row["id"] == row["n"])
         );
     }
+}
+
+#[tokio::test]
+async fn columns_give_the_same_documents_in_each_encoding_and_are_refused_if_cut() {
+    let third = json!({
+        "id": 3, "text": "a text", "view": "a text", "category": "a text", "raw": "YSB0ZXh0", "vector": [2.0, 0.5],
+        "tags": ["tag 0", "tag 1", "tag 2", "tag 3", "tag 4", "tag 5"], "scores": [0, 1], "part.is": true,
+        "at": "1987-11-03T14:59:13.421000000Z", "price": 0.02,
+    });
+    let mut first = None;
+    for (at, file) in [seeds::arrow(), seeds::parquet()]
+        .concat()
+        .into_iter()
+        .enumerate()
+    {
+        for headers in [&[][..], &[("idempotency-key", "k")]] {
+            let app = app(&[]).await;
+            let (status, answer) = load(&app, "?format=arrow", headers, file.clone()).await;
+            assert_eq!(status, 200, "file {at}: {answer}");
+            let found = rows(&app).await;
+            assert_eq!(found[2], third, "file {at}");
+            assert_eq!(
+                *first.get_or_insert_with(|| found.clone()),
+                found,
+                "file {at}"
+            );
+            let (status, answer) =
+                load(&app, "?format=arrow", &[], file[..file.len() - 13].to_vec()).await;
+            assert_eq!(status, 400, "file {at}: {answer}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn compressed_body_loads_whole_in_frames_of_any_size_and_is_refused_if_cut() {
+    // More than is decompressed at a time.
+    let lines = format!("{{\"id\":1}}\n{}{{\"id\":2}}\n", " ".repeat(3 << 20));
+    let zstd = zstd::encode_all(lines.as_bytes(), 1).expect("packed");
+    for (encoding, body) in [("zstd", zstd), ("gzip", crate::gzip(lines.as_bytes()))] {
+        for (frame_bytes, cut, expected) in
+            [(7, 0, 200), (body.len(), 0, 200), (body.len(), 1, 400)]
+        {
+            let frames = body[..body.len() - cut]
+                .chunks(frame_bytes)
+                .map(Bytes::copy_from_slice);
+            let frames: Vec<_> = frames.map(Ok::<_, std::io::Error>).collect();
+            let (app, headers) = (app(&[]).await, [NDJSON[0], ("content-encoding", encoding)]);
+            let (status, answer) =
+                load(&app, "", &headers, Body::from_stream(stream::iter(frames))).await;
+            assert_eq!(status, expected, "{encoding}: {answer}");
+            assert!(
+                cut > 0 || answer["rows_upserted"] == 2,
+                "{encoding}: {answer}"
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn load_on_the_free_tier_is_bounded_by_its_room_and_not_by_its_batch_size() {
+    let app = app(&[]).await;
+    let tenant = json!({"id": "ns", "quotas": {"tier": "free"}}).to_string();
+    assert_eq!(
+        send(&app, request("POST", "/v1/admin/namespaces", tenant))
+            .await
+            .0,
+        200
+    );
+    let lines = |n_rows: u32| {
+        (0..n_rows)
+            .map(|id| format!("{{\"id\":{id}}}\n"))
+            .collect::<String>()
+    };
+    let (status, answer) = load(&app, "", NDJSON, lines(200)).await;
+    assert_eq!(
+        (status.as_u16(), &answer["rows_upserted"]),
+        (200, &json!(200)),
+        "{answer}"
+    );
+    let (status, answer) = load(&app, "", NDJSON, lines(10_001)).await;
+    assert_eq!(
+        (status.as_u16(), &answer["details"]["quota"]),
+        (429, &json!("max_vectors")),
+        "{answer}"
+    );
 }

@@ -30,6 +30,9 @@ mod estimate;
 mod expiry;
 mod explain;
 mod filters;
+mod fuzz;
+#[path = "../fuzz/targets/mod.rs"]
+mod fuzz_targets;
 mod hostile;
 mod inputs;
 mod lifecycle;

@@ -1,9 +1,15 @@
-//! Bodies at the size limit, built to maximise memory use.
+//! Bodies and uploads that are built to maximise memory use.
 
 use axum::http::StatusCode;
 use serde_json::json;
 
 use crate::{BODY_BYTES_MAX, app, request, send};
+
+#[cfg(target_os = "linux")]
+mod capped;
+mod files;
+mod pieces;
+mod shares;
 
 const WRITE: &str = "/v2/namespaces/ns";
 const QUERY: &str = "/v2/namespaces/ns/query";

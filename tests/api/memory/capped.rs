@@ -1,0 +1,217 @@
+//! The real binary with 2 GiB of memory, and a tenant that tries to take more.
+
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpStream;
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use super::files::{all, zstd_run};
+
+/// Time after which a missing answer fails the test instead of blocking it.
+const PATIENCE: Duration = Duration::from_secs(300);
+/// A bound on the resident memory of the process: three quarters of the default budget for bodies.
+const PEAK_KIB_MAX: u64 = 768 << 10;
+
+struct Server {
+    child: Child,
+    address: String,
+    _folder: TempDir,
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        // It may have aborted.
+        let _ = (self.child.kill(), self.child.wait());
+    }
+}
+
+impl Server {
+    fn start() -> Self {
+        let folder = tempfile::tempdir().expect("a folder");
+        let mut child = Command::new("/bin/sh")
+            // Unlike `-v`, this leaves out the address space that allocators set aside for each core.
+            .args([
+                "-c",
+                "ulimit -d 2097152 && exec \"$@\"",
+                "sh",
+                env!("CARGO_BIN_EXE_elacsym"),
+            ])
+            .args([
+                "serve",
+                "--listen",
+                "127.0.0.1:0",
+                "--storage-url",
+                "memory://",
+            ])
+            .env_clear()
+            .env("TMPDIR", folder.path())
+            .current_dir(folder.path())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::null())
+            .spawn()
+            .expect("it starts");
+        let mut line = String::new();
+        BufReader::new(child.stdout.as_mut().expect("piped"))
+            .read_line(&mut line)
+            .expect("a line");
+        let address = line
+            .trim_end()
+            .strip_prefix("listening on http://")
+            .expect(&line)
+            .to_owned();
+        let server = Self {
+            child,
+            address,
+            _folder: folder,
+        };
+        server.ok("/v2/namespaces/other", json!({"upsert_rows": [{"id": 1}]}));
+        server
+    }
+
+    /// Sends the head of a request that announces `length` bytes, and then `body`.
+    fn open(&self, path: &str, headers: &str, length: usize, body: &[u8]) -> BufReader<TcpStream> {
+        let mut socket = TcpStream::connect(&self.address).expect("the server runs");
+        socket.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+        let head = format!(
+            "POST {path} HTTP/1.1\r\nHost: {}\r\nContent-Length: {length}\r\n{headers}\r\n",
+            self.address
+        );
+        // A refusal may come before the end of the body.
+        let _ = socket.write_all(&[head.as_bytes(), body].concat());
+        BufReader::new(socket)
+    }
+
+    fn ok(&self, path: &str, body: Value) -> Value {
+        let body = body.to_string();
+        let (status, text) = answer(&mut self.open(path, "", body.len(), body.as_bytes()));
+        assert_eq!(status, 200, "{path}: {text}");
+        serde_json::from_str(&text).expect("JSON")
+    }
+
+    /// Creates a tenant on the free tier, and returns the header with its key.
+    fn tenant(&self, name: &str, role: &str) -> String {
+        self.ok(
+            "/v1/admin/namespaces",
+            json!({"id": name, "quotas": {"tier": "free"}}),
+        );
+        let key = self.ok(
+            "/v1/admin/keys",
+            json!({"name": name, "role": role, "namespaces": [name]}),
+        );
+        format!(
+            "Authorization: Bearer {}\r\n",
+            key["key"].as_str().expect("a secret")
+        )
+    }
+
+    fn assert_serves_others(&self) {
+        let found = self.ok(
+            "/v2/namespaces/other/query",
+            json!({"rank_by": ["id", "asc"], "limit": 1}),
+        );
+        assert_eq!(found["rows"], json!([{"id": 1}]));
+    }
+
+    fn peak_kib(&self) -> u64 {
+        let status =
+            std::fs::read_to_string(format!("/proc/{}/status", self.child.id())).expect("a status");
+        let line = status
+            .lines()
+            .find_map(|line| line.strip_prefix("VmHWM:")?.strip_suffix("kB"));
+        line.expect("a peak").trim().parse().expect("a number")
+    }
+
+    /// Expects this answer to an open upload, while another namespace is served.
+    #[allow(clippy::disallowed_methods, reason = "the time is only printed")]
+    fn expect(
+        &self,
+        what: &str,
+        upload: impl FnOnce() -> BufReader<TcpStream>,
+        status: u16,
+        says: &str,
+    ) {
+        let (began, mut upload) = (Instant::now(), upload());
+        self.assert_serves_others();
+        let (found, text) = answer(&mut upload);
+        println!(
+            "{what}: {found} after {:.2?}, peak {} MiB",
+            began.elapsed(),
+            self.peak_kib() >> 10
+        );
+        assert!(
+            found == status && text.contains(says),
+            "{what}: {found} {text:.1000}"
+        );
+        assert!(self.peak_kib() < PEAK_KIB_MAX, "{what}");
+        self.assert_serves_others();
+    }
+}
+
+/// The status and body of the next response; status 0 if the connection breaks.
+fn answer(socket: &mut BufReader<TcpStream>) -> (u16, String) {
+    let lines = socket.by_ref().lines().map_while(Result::ok);
+    let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
+    let status = head
+        .first()
+        .and_then(|line| line.split(' ').nth(1)?.parse().ok());
+    let length = head
+        .iter()
+        .find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
+    let mut body = String::new();
+    socket
+        .take(length.unwrap_or(0))
+        .read_to_string(&mut body)
+        .expect("a body");
+    (status.unwrap_or(0), body)
+}
+
+const ZSTD: &str = "Content-Encoding: zstd\r\n";
+
+#[test]
+fn upload_that_expands_is_refused_or_loads_in_bounded_memory_while_others_are_served() {
+    let server = Server::start();
+    for (at, upload) in all().into_iter().enumerate() {
+        let mut headers = server.tenant(&format!("t{at}"), "write");
+        headers.extend(upload.is_zstd.then_some(ZSTD));
+        let path = format!(
+            "/v1/namespaces/t{at}/bulk?number_rows=true&format={}",
+            upload.format
+        );
+        let send = || server.open(&path, &headers, upload.body.len(), &upload.body);
+        server.expect(upload.what, send, upload.status, upload.says);
+    }
+}
+
+#[test]
+fn requests_that_stay_open_take_neither_the_memory_nor_the_disk_of_others() {
+    let server = Server::start();
+    let headers = server.tenant("reader", "read") + "Expect: 100-continue\r\n";
+    let idle = [(); 8].map(|()| {
+        let mut idle = server.open("/v2/namespaces/reader/query", &headers, 256 << 20, b"");
+        assert_eq!(answer(&mut idle).0, 100, "the server waits for the body");
+        idle
+    });
+    server.assert_serves_others();
+    let (headers, zeros) = (
+        server.tenant("writer", "write") + ZSTD,
+        zstd_run(b"PAR1", 0, 400),
+    );
+    let send = || {
+        server.open(
+            "/v1/namespaces/writer/bulk?format=parquet",
+            &headers,
+            1 << 20,
+            &zeros,
+        )
+    };
+    server.expect(
+        "400 MiB of zeros, left open",
+        send,
+        429,
+        "max_storage_bytes",
+    );
+    drop(idle);
+}
