@@ -13,7 +13,7 @@ use super::commit::commit_with;
 use super::flush::flush;
 use super::manifests::{create_manifest, delete_manifests, put_manifest};
 use crate::error::{Code, Error, ErrorKind, Result};
-use crate::lsm::checkpoint::{MERGE_BASE, MERGE_HEAD};
+use crate::lsm::checkpoint::{MERGE_BASE, is_merge_head};
 use crate::lsm::state::Lifecycle;
 use crate::lsm::{Checkpoint, Entry, RestoreSource, Snapshot, State};
 use crate::namespace::{HistoryRoom, Namespace, not_found, read_only, snapshot_in};
@@ -64,7 +64,7 @@ pub(crate) async fn create_snapshot(
     for _ in 0..TRIES_MAX {
         let (checkpoint, flushed) = checkpoint(namespace).await?;
         admit(&flushed)?;
-        // Merges hold at most two snapshots, which take no room.
+        // The snapshots of merges take no room.
         let room = namespace.shared.quotas.history_room(&namespace.name);
         let room = room.filter(|_| !replaces);
         let is_limited = room.is_some();
@@ -100,7 +100,7 @@ async fn check_room(
 ) -> Result<()> {
     let snapshots = state.snapshots.iter();
     let counted: Vec<Snapshot> = snapshots
-        .filter(|(name, _)| ![MERGE_BASE, MERGE_HEAD].contains(&name.as_str()))
+        .filter(|(name, _)| *name != MERGE_BASE && !is_merge_head(name))
         .map(|(_, snapshot)| *snapshot)
         .collect();
     let mut states = stream::iter(counted)
