@@ -14,7 +14,7 @@ use super::{branched, merge, patch, upsert};
 use crate::branches::compact;
 use crate::rig::{Rig, assert_includes, forgetful};
 
-/// One server's way to a store, which can stop before or after the create of a log slot.
+/// A server's way to a store, which can stop before or after the create of a log slot.
 #[derive(Debug)]
 struct Stall {
     inner: Arc<dyn Bucket>,

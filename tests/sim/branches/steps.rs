@@ -40,7 +40,7 @@ const GENESIS: &str = "create /genesis";
 const NAME: &str = "create names/";
 
 #[rustfmt::skip]
-pub(crate) const STEPS: [Step; 33] = [
+pub(crate) const STEPS: [Step; 34] = [
     step("branch: marker", Operation::Branch, &["create dropped/"]),
     step("branch: birth record", Operation::Branch, &[GENESIS]),
     step("branch: pin", Operation::Branch, &["create /pins/"]),
@@ -65,7 +65,8 @@ pub(crate) const STEPS: [Step; 33] = [
     step("restore: file", Operation::RestoreBackup, &["create /seg/"]),
     step("restore: entry", Operation::RestoreBackup, &["create /seg/", SLOT]),
     step("merge: documents", Operation::Merge, &[MANIFEST, SLOT, SLOT]),
-    step("merge: new base", Operation::Merge, &[MANIFEST, SLOT, SLOT, SLOT]),
+    step("merge: lineage", Operation::Merge, &[MANIFEST, SLOT, SLOT, SLOT]),
+    step("merge: new base", Operation::Merge, &[MANIFEST, SLOT, SLOT, SLOT, SLOT]),
     step("drop: entry", Operation::Drop, &[SLOT]),
     step("drop: marker", Operation::Drop, &["create dropped/"]),
     step("drop: name", Operation::Drop, &[NAME]),
