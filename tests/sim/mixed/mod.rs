@@ -41,6 +41,8 @@ const HOUR_MS: u64 = 3_600_000;
 const DAY_MS: u64 = 24 * HOUR_MS;
 /// Rounds per seed.
 const ROUNDS: u64 = 20;
+/// Possible states above which a run goes to its final checks: each call with an open outcome multiplies them.
+const STATES_MAX: usize = 24;
 /// Time from the start of a round to the next, milliseconds. Documents expire only between rounds.
 const ROUND_MS: u64 = 1_200_000;
 
@@ -184,6 +186,10 @@ impl Simulation {
     async fn run(&mut self) -> Verdict {
         self.create_viewer().await?;
         while self.round < ROUNDS {
+            if self.possible.len() > STATES_MAX {
+                self.world.count("run cut short");
+                break;
+            }
             self.begin_round().await?;
             self.workload.learn(self.secrets.lock().keys().copied());
             let (model, marks, moment) = (&self.possible[0], &self.marks, self.moment());

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use elacsym::config::{KeyDigest, ServerSettings, Settings};
-use elacsym::engine::EngineOptions;
+use elacsym::engine::{EngineOptions, WriteLimits};
 use elacsym::error::{Error, ErrorKind};
 use elacsym::http::{App, Router, router};
 use elacsym::runtime::{ComputePool, MemoryBudget};
@@ -83,6 +83,7 @@ impl Server {
             // The second batch of a bulk load becomes a segment.
             options.bulk_bytes = 48;
             options.expiry_grace_ms = 0;
+            options.write_limits = WriteLimits::default();
         };
         let node = Node::start_with(world, store, options, None, label, adjust);
         let mut settings = Settings::default();
