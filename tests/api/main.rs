@@ -37,6 +37,7 @@ mod hostile;
 mod inputs;
 mod lifecycle;
 mod logs;
+mod maintenance;
 mod manual;
 mod memory;
 mod merges;

@@ -114,7 +114,7 @@ async fn widening_that_would_change_a_value_or_exceed_a_commit_is_refused() {
 }
 
 #[tokio::test]
-async fn past_states_feeds_history_undo_and_merges_across_a_widening_are_right_or_refused() {
+async fn past_states_feeds_history_and_undo_cross_a_widening_and_merges_are_refused() {
     let rig = Rig::new();
     let before = json!([{"id": 1, "price": 10}, {"id": 2, "price": 20}, {"id": 3}]);
     rig.write(json!({"upsert_rows": before})).await;
@@ -140,26 +140,22 @@ async fn past_states_feeds_history_undo_and_merges_across_a_widening_are_right_o
     let oldest = history
         .pointer("/versions/1/document/price")
         .and_then(Value::as_f64);
-    assert!(status == 400 || oldest == Some(20.0), "{history}");
+    assert_eq!((status, oldest), (200, Some(20.0)), "{history}");
     let prices = async || {
         let documents = rig.documents("t").await;
         let all = documents.as_array().expect("rows").iter();
         all.filter_map(|row| row["price"].as_f64())
             .collect::<Vec<_>>()
     };
-    let mut expected = vec![10.0];
-    for (path, body, price) in [
-        ("undo", json!({"since": since}), 20.0),
-        ("merge", json!({"from": "b"}), 70.0),
-    ] {
-        let (status, answer) = rig.call("POST", path, body).await;
-        assert!(
-            status == 200 || (status == 400 && answer.to_string().contains("`price`")),
-            "{answer}"
-        );
-        expected.extend((status == 200).then_some(price));
-        assert_eq!(prices().await, expected, "{path}");
-    }
+    rig.ok("POST", "undo", json!({"since": since})).await;
+    assert_eq!(prices().await, [10.0, 20.0]);
+    rig.refused("POST", "merge", json!({"from": "b"}), 400, "`price`")
+        .await;
+    assert_eq!(prices().await, [10.0, 20.0]);
+    rig.write_to("b", json!({"schema": {"price": "float"}}))
+        .await;
+    rig.ok("POST", "merge", json!({"from": "b"})).await;
+    assert_eq!(prices().await, [10.0, 20.0, 70.0]);
 }
 
 #[tokio::test]

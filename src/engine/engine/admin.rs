@@ -16,10 +16,8 @@ impl Engine {
     ///
     /// Errors: `NotFound`, `Unavailable`, `OutcomeUnknown`; no documents are lost. Cancel safe: a started flush continues.
     pub async fn flush(&self, name: &NamespaceName) -> Result<FlushOutcome> {
-        let namespace = self.catalog.require(name).await?;
-        self.shared
-            .run_detached(async move { maintain::flush(&namespace).await })
-            .await
+        let flush = |namespace| async move { maintain::flush(&namespace).await };
+        self.with_namespace(name, flush).await
     }
 
     /// Schedules a flush within seconds for a client waiting for an up-to-date index. Does nothing if the namespace is not
@@ -35,10 +33,8 @@ impl Engine {
     /// Errors: `NotFound`, `Unavailable`; `Corrupted` naming an unreadable manifest. Live objects are never deleted. Cancel
     /// safe: a started pass continues.
     pub async fn collect(&self, name: &NamespaceName, dry_run: bool) -> Result<GcReport> {
-        let namespace = self.catalog.require(name).await?;
-        self.shared
-            .run_detached(async move { maintain::collect(&namespace, dry_run).await })
-            .await
+        let collect = |namespace| async move { maintain::collect(&namespace, dry_run).await };
+        self.with_namespace(name, collect).await
     }
 
     /// Starts loading a namespace's files into the cache, as far as they fit, and reports progress. Returns once the newest
@@ -64,7 +60,7 @@ impl Engine {
 
     /// Checksums all documents with a full scan. Flushes and merges preserve the sum. Errors: as `query`.
     pub async fn row_sum(&self, name: &NamespaceName) -> Result<(WalSeq, RowSum)> {
-        let namespace = self.catalog.require(name).await?;
+        let namespace = self.live(name).await?;
         let view = namespace.view_at(Consistency::Strong).await?;
         if view.state.life != Lifecycle::Live {
             return Err(not_found(name));

@@ -26,7 +26,7 @@ use std::sync::Arc;
 use self::describe::Description;
 use self::operations::Operations;
 use crate::catalog::{Attempt, Catalog, NamespacePage, name};
-use crate::error::Result;
+use crate::error::{Error, ErrorKind, Result};
 use crate::maintain;
 use crate::namespace::NodeState;
 use crate::read;
@@ -112,7 +112,7 @@ impl Engine {
             ..WriteBatch::default()
         };
         self.write(name, batch, None).await?;
-        Ok(self.describe(name).await?.schema)
+        Ok(self.describe(name).await.map_err(after_commit)?.schema)
     }
 
     /// Changes settings and returns the seq at which they take effect. Every write acknowledged at a later seq was
@@ -160,4 +160,13 @@ impl Engine {
         self.drain();
         self.shared.tasks.join_all().await;
     }
+}
+
+/// Converts the failure of a read that follows a commit in one request. `Unavailable` would tell the caller that nothing changed.
+pub fn after_commit(error: Error) -> Error {
+    if error.kind() != ErrorKind::Unavailable {
+        return error;
+    }
+    Error::outcome_unknown("the change was committed, but reading its result failed: read it again")
+        .with_source(error)
 }

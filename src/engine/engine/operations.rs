@@ -156,7 +156,7 @@ impl Engine {
         name: &NamespaceName,
         if_needed: bool,
     ) -> Result<Arc<Operation>> {
-        let namespace = self.catalog.require(name).await?;
+        let namespace = self.live(name).await?;
         let work = async move {
             namespace
                 .shared

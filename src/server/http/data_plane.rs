@@ -28,6 +28,7 @@ use super::operations::Runner;
 use super::stream::{self, WantsEvents, run_query};
 use super::tenant::Tenant;
 use super::{feed, history};
+use crate::engine::after_commit;
 use crate::engine::describe::NamespacePage;
 use crate::error::Error;
 use crate::query::reply::SubqueryResult;
@@ -234,10 +235,12 @@ pub(super) async fn update_metadata(
     sent: Payload,
 ) -> Answer {
     let (change, _reservation) = sent.parse(&state, parse_settings).await?;
-    if !change.is_empty() {
+    let description = if change.is_empty() {
+        state.engine.describe(&name).await?
+    } else {
         state.engine.configure(&name, change).await?;
-    }
-    let description = state.engine.describe(&name).await?;
+        state.engine.describe(&name).await.map_err(after_commit)?
+    };
     Ok(Json(metadata_view(&description, MetadataVersion::V2)).into_response())
 }
 

@@ -13,7 +13,7 @@ use super::dto::status::Status;
 use super::error::Problem;
 use super::extract::{Namespace, StartTime};
 use super::operations::{WAIT_MS_MAX, respond};
-use crate::engine::FlushOutcome;
+use crate::engine::{FlushOutcome, after_commit};
 use crate::error::Error;
 use crate::types::DistanceMetric;
 
@@ -85,10 +85,13 @@ pub(super) async fn update_compaction(
     sent: Payload,
 ) -> Result<Response, Problem> {
     let (change, _reservation) = sent.parse(&state, parse_compaction).await?;
-    if !change.is_empty() {
-        state.engine.configure(&name, change).await?;
+    if change.is_empty() {
+        return compaction(State(state), Namespace(name)).await;
     }
-    compaction(State(state), Namespace(name)).await
+    state.engine.configure(&name, change).await?;
+    let stats = state.engine.stats(&name).await.map_err(after_commit)?;
+    let config = CompactionConfig::new(&stats.compaction, stats.purges_soft_deleted);
+    Ok(Json(config).into_response())
 }
 
 /// `GET /v1/namespaces/{ns}/stats`: storage statistics.
