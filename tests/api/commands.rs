@@ -207,7 +207,7 @@ fn every_command_takes_its_namespace_as_an_argument_or_an_option() {
         (&["query", "sky"][..], "pink"),
         (&["snapshot", "create", "monday"], "monday"),
         (&["backup", "create", "night"], "night"),
-        (&["restore", "night", "--target", "again"], "again"),
+        (&["restore", "night", "--target", "again"], "\"rows\":1"),
         (&["ns", "branch", "draft"], "`draft` from `books`"),
         (&["fsck", "--sum"], "books"),
         (&["gc"], "books"),

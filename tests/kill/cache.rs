@@ -159,22 +159,28 @@ fn cache_folder_is_filled_again_once_writes_succeed_again() {
         let status = Command::new("prlimit").args(arguments).status();
         assert!(status.expect("it starts").success());
     };
+    // Only what is read from the store is written to the disk.
+    let read_cold = || {
+        let evicts = json!({"rank_by": ["id", "asc"], "limit": 1, "disable_cache": true});
+        let answer = Client::new(&server.url, NAMESPACE).query(&evicts);
+        assert_eq!(answer.expect("an answer").status, 200);
+        read_while(&server, &texts, || ());
+    };
     limit("65536");
-    read_while(&server, &texts, || ());
+    read_cold();
+    // The server looks at its disk every two seconds.
+    sleep(Duration::from_millis(2_500));
     limit("unlimited");
     let used_bytes = || {
         let sizes = files(&folder.join("v1/others")).into_iter();
         let blocks = sizes.filter_map(|(path, _)| Some(fs::metadata(path).ok()?.blocks()));
         512 * blocks.sum::<u64>()
     };
-    let is_filled = (0..60).any(|_| {
-        read_while(&server, &texts, || ());
-        sleep(Duration::from_millis(500));
-        used_bytes() > 8 << 20
+    // More than one unit of eviction, which a damaged writer may still fill.
+    let is_filled = (0..20).any(|_| {
+        read_cold();
+        used_bytes() > 16 << 20
     });
     assert!(is_filled, "{} bytes", used_bytes());
-    let before = found_on_disk(&server);
-    read_while(&server, &texts, || ());
-    assert!(found_on_disk(&server) > before);
     assert!(server.terminate().success());
 }

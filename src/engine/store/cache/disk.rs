@@ -113,6 +113,8 @@ pub(super) struct DiskTier {
 struct Backoff {
     /// Reads still to skip.
     left: u32,
+    /// Writes still to skip. Counted apart, since only hits end the backoff of reads, and an empty disk has none.
+    writes_left: u32,
     /// Length of the previous backoff.
     last: u32,
 }
@@ -171,7 +173,7 @@ impl DiskTier {
     /// Queues a write of a verified part after a miss, even if the key is present: that entry may be unreadable.
     pub(super) fn put(&self, key: PartKey, bytes: &Bytes) {
         if let Some(disk) = &self.disk
-            && self.backoff.lock().left == 0
+            && !self.should_skip_write()
         {
             disk.put(key, StoredPart::new(&key, bytes.clone()));
         }
@@ -185,12 +187,19 @@ impl DiskTier {
         should_skip
     }
 
+    fn should_skip_write(&self) -> bool {
+        let mut backoff = self.backoff.lock();
+        let should_skip = backoff.left > 0 && backoff.writes_left > 0;
+        backoff.writes_left = backoff.writes_left.saturating_sub(1);
+        should_skip
+    }
+
     fn record_timeout(&self) {
         let mut backoff = self.backoff.lock();
         // Concurrent timeouts count once.
         if backoff.left == 0 {
             backoff.last = (2 * backoff.last).clamp(BACKOFF_READS, BACKOFF_READS_MAX);
-            backoff.left = backoff.last;
+            (backoff.left, backoff.writes_left) = (backoff.last, backoff.last);
             tracing::warn!(
                 n_reads = backoff.left,
                 "cache disk is slow, bypassing it temporarily"

@@ -1,6 +1,7 @@
-//! One foyer cache in a folder, which is opened again once it has stopped writing.
+//! A foyer cache in a folder, which is opened again after a fault of its disk.
 //!
-//! After failed writes, as on a full disk, the writer of foyer 0.22 panics or waits for ever for the blocks that it lost.
+//! After failed writes, as on a full disk, the writer of foyer 0.22 panics, waits for ever, or keeps overwriting one block. It
+//! reports none of this, so the disk and the count of writes are watched instead.
 
 use std::io::SeekFrom;
 use std::path::PathBuf;
@@ -24,7 +25,7 @@ const UNIT_BYTES: (u64, u64) = (8 << 20, 64 << 20);
 const UNITS: u64 = 32;
 /// Minimum and maximum time between looks at the writer, milliseconds. It grows while reopening does not help.
 const CHECK_MS: (u64, u64) = (2_000, 300_000);
-/// Size of the write that tells whether the disk has room again, bytes.
+/// Size of the write that tells whether the disk has room, bytes.
 const PROBE_BYTES: u64 = 1 << 20;
 
 type Cache = HybridCache<PartKey, StoredPart>;
@@ -67,23 +68,29 @@ impl Partition {
         drop(self.cache.load().storage_writer(key).insert(part));
     }
 
-    /// Reopens the cache whenever queued parts lead to no write for a whole period. Never returns.
+    /// Reopens the cache once the disk takes writes again, or if queued parts lead to no write for a whole period. Never returns.
     pub(super) async fn supervise(&self) {
         let n_writes = || self.cache.load().storage().statistics().disk_write_ios();
-        let (mut period_ms, mut before, mut is_waiting) = (CHECK_MS.0, n_writes(), false);
+        let (mut period_ms, mut before) = (CHECK_MS.0, n_writes());
+        let (mut is_waiting, mut is_broken) = (false, false);
         loop {
             sleep_ms(period_ms).await;
             let is_offered = self.is_offered.swap(false, Ordering::Relaxed);
             let now = n_writes();
-            if now != before {
-                (before, is_waiting) = (now, false);
-                period_ms = CHECK_MS.0.max(period_ms / 2);
-            } else if !is_waiting {
-                is_waiting = is_offered;
-            } else if self.layout.probe().await.is_ok() {
-                is_waiting = !self.reopen().await;
-                before = n_writes();
+            let is_still = std::mem::replace(&mut before, now) == now;
+            is_broken |= is_still && is_waiting;
+            is_waiting = is_still && is_offered;
+            if !is_offered && !is_broken {
+                continue;
+            }
+            if self.layout.probe().await.is_err() {
+                is_broken = true;
+            } else if is_broken {
+                is_broken = !self.reopen().await;
+                (before, is_waiting) = (n_writes(), false);
                 period_ms = CHECK_MS.1.min(period_ms * 4);
+            } else {
+                period_ms = CHECK_MS.0.max(period_ms / 2);
             }
         }
     }
@@ -94,11 +101,11 @@ impl Partition {
         match self.layout.open().await {
             Ok(cache) => {
                 self.cache.store(Arc::new(cache));
-                tracing::warn!(%folder, "disk cache had stopped writing, and was opened again");
+                tracing::warn!(%folder, "disk cache was opened again after failed writes");
                 true
             }
             Err(error) => {
-                tracing::warn!(%folder, %error, "disk cache has stopped writing, and cannot be opened again");
+                tracing::warn!(%folder, %error, "disk cache cannot be opened again after failed writes");
                 false
             }
         }

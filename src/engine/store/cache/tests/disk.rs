@@ -177,6 +177,28 @@ async fn disk_that_hangs_is_left_alone_and_tried_again_later() {
     assert_eq!(setup.gets(), gets, "the disk is asked again");
 }
 
+#[tokio::test(start_paused = true)]
+async fn disk_that_hung_is_written_again_though_it_has_none_of_the_parts_read() {
+    let disk = TestDisk::new(Fault::None);
+    read_all_kinds(&restarted(&disk).await).await;
+    *disk.fault.lock() = Fault::Hang;
+    let setup = restarted(&disk).await;
+    let read = || {
+        setup
+            .cache
+            .read_source(&setup.file, 5 * BLOCK..6 * BLOCK + 1)
+    };
+    read().await.expect("a source");
+    *disk.fault.lock() = Fault::None;
+    disk.parts.lock().clear();
+    read().await.expect("a source");
+    assert!(disk.parts.lock().is_empty());
+    for _ in 0..64 {
+        read().await.expect("a source");
+    }
+    assert!(!disk.parts.lock().is_empty());
+}
+
 #[tokio::test]
 async fn scan_that_passes_by_writes_nothing() {
     let disk = TestDisk::new(Fault::None);
