@@ -153,12 +153,14 @@ fn report(test: &str, seed: u64, outcome: &Outcome) -> String {
 }
 
 /// Runs a test's seeds, or only `ELACSYM_TEST_SEED` with its trace. All `faults` must occur in a default run.
+///
+/// Returns the counts of all events.
 fn run_seeds(
     test: &str,
     usual: SeedCounts,
     faults: &[&str],
     simulate: impl Fn(u64, bool) -> Outcome + Sync,
-) {
+) -> BTreeMap<&'static str, u64> {
     if let Ok(seed) = std::env::var("ELACSYM_TEST_SEED") {
         let seed = seed.parse().expect("a number");
         let outcome = simulate(seed, true);
@@ -171,7 +173,7 @@ fn run_seeds(
             "{}",
             report(test, seed, &outcome)
         );
-        return;
+        return outcome.counts;
     }
     let seeds = seeds_asked(usual);
     let next = AtomicU64::new(seeds.start);
@@ -210,6 +212,7 @@ fn run_seeds(
             assert!(n > 0, "{fault} never struck");
         }
     }
+    totals
 }
 
 #[test]
@@ -237,11 +240,16 @@ fn branches_snapshots_and_backups_survive_a_kill_at_every_step() {
 
 #[test]
 fn mixed_features_match_the_model() {
-    run_seeds(
+    let counts = run_seeds(
         "mixed_features",
         MIXED_SEEDS,
         &mixed::EVENTS,
         mixed::simulate,
+    );
+    let n_abandoned = counts.get(mixed::ABANDONED).copied().unwrap_or_default();
+    assert!(
+        n_abandoned <= counts["run"].div_ceil(50),
+        "the model leaves too much open: {n_abandoned} runs were abandoned"
     );
 }
 

@@ -118,6 +118,7 @@ impl History {
     }
 
     /// Runs `work` after the first write, while writes go on and start merges.
+    #[allow(clippy::future_not_send, reason = "the test runs on one thread")]
     async fn beside_writes<T>(&self, rig: &Rig, work: impl Future<Output = T>) -> T {
         let is_done = Cell::new(false);
         let writer = async {
@@ -219,6 +220,7 @@ async fn backups_beside_writes_and_merges_all_restore_to_their_states() {
 }
 
 /// Forks `t` beside writes and merges, and checks the results. Returns the number of snapshots with a later segment.
+#[allow(clippy::future_not_send, reason = "the test runs on one thread")]
 async fn fork_in_every_way(seed: u64) -> u32 {
     let (mut rig, history) = (racing(seed), History::default());
     let take = async {

@@ -63,6 +63,7 @@ impl Consumer {
 }
 
 /// Makes one random change. The schema may refuse it.
+#[allow(clippy::future_not_send, reason = "the test runs on one thread")]
 async fn act(rig: &mut Rig, below: &impl Fn(u64) -> u64) {
     let id = below(12);
     let word = ["run", "running", "Run"][below(3) as usize];

@@ -7,6 +7,9 @@ use super::call::{Action, Call, Route};
 use super::model::{Model, Moment};
 use super::server::Response;
 
+/// States at one step of a search. Several merges beside dropped attributes can have millions.
+const SEARCHED_STATES_MAX: usize = 2_000;
+
 /// A call, with the places of its start and end in the order of all events.
 #[derive(Debug, Clone)]
 pub(super) struct Event {
@@ -73,8 +76,12 @@ impl Event {
     }
 }
 
-/// Returns every state that some order of `events` leads to from one of the states `before`.
-pub(super) fn explain(before: &[Model], events: &[Event], moment: Moment) -> BTreeSet<Model> {
+/// Returns every state that some order of `events` leads to from one of the states `before`; `None` if they are too many.
+pub(super) fn explain(
+    before: &[Model],
+    events: &[Event],
+    moment: Moment,
+) -> Option<BTreeSet<Model>> {
     // Each state has the set of events that led to it, as bits.
     let mut states: BTreeSet<(u32, Model)> =
         before.iter().map(|model| (0, model.clone())).collect();
@@ -86,9 +93,12 @@ pub(super) fn explain(before: &[Model], events: &[Event], moment: Moment) -> BTr
             {
                 let successors = events[at].successors(model, moment);
                 next.extend(successors.into_iter().map(|model| (done | 1 << at, model)));
+                if next.len() > SEARCHED_STATES_MAX {
+                    return None;
+                }
             }
         }
         states = next;
     }
-    states.into_iter().map(|(_, model)| model).collect()
+    Some(states.into_iter().map(|(_, model)| model).collect())
 }

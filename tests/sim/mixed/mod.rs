@@ -46,6 +46,9 @@ const STATES_MAX: usize = 24;
 /// Time from the start of a round to the next, milliseconds. Documents expire only between rounds.
 const ROUND_MS: u64 = 1_200_000;
 
+/// The event of a run that ends without its final checks, because a round has too many explanations.
+pub(crate) const ABANDONED: &str = "run abandoned";
+
 /// Events that must occur in a default run.
 pub(crate) const EVENTS: [&str; 31] = [
     "write",
@@ -184,6 +187,7 @@ pub(crate) fn simulate(seed: u64, keep_trace: bool) -> Outcome {
 
 impl Simulation {
     async fn run(&mut self) -> Verdict {
+        self.world.count("run");
         self.create_viewer().await?;
         while self.round < ROUNDS {
             if self.possible.len() > STATES_MAX {
@@ -198,6 +202,10 @@ impl Simulation {
                 .choose(|random| self.workload.draw(random, model, marks, moment));
             self.restore_snapshots_before(&plan).await?;
             self.play(&plan).await?;
+            if self.possible.is_empty() {
+                self.world.count(ABANDONED);
+                return Ok(());
+            }
             self.poll_feeds(false).await?;
         }
         self.poll_feeds(true).await?;

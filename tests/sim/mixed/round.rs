@@ -76,7 +76,7 @@ impl Simulation {
         self.check(&events.concat()).await
     }
 
-    /// Keeps the states that explain the events and what is read after them.
+    /// Keeps the states that explain the events and what is read after them; none if they are too many to search.
     async fn check(&mut self, events: &[Event]) -> Verdict {
         let moment = self.moment();
         let calls = events.iter().map(|event| &event.call);
@@ -88,7 +88,10 @@ impl Simulation {
             .collect();
         let scope = super::observe::Scope::of(names, calls);
         let found = self.observe(&scope).await?;
-        let candidates = judge::explain(&self.possible, events, moment);
+        let Some(candidates) = judge::explain(&self.possible, events, moment) else {
+            self.possible.clear();
+            return Ok(());
+        };
         let (possible, others): (Vec<_>, Vec<_>) = candidates
             .into_iter()
             .partition(|model| scope.expected(model, moment) == found);
