@@ -1,4 +1,4 @@
-//! Maintenance and settings beside a second server and a failing store.
+//! Maintenance and settings beside a second server, retained history and a failing store.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -32,6 +32,27 @@ async fn maintenance_reaches_a_namespace_that_another_server_created_again() {
             assert_eq!(unflushed, route == "expire", "{route}");
             assert_eq!(first.all_ids().await, [2], "{route}");
         }
+    }
+}
+
+#[tokio::test]
+async fn states_before_the_first_flush_are_retained_like_later_ones() {
+    let mut rig = Rig::with(|options| {
+        (options.history_ms, options.keep_blocks) = (u64::MAX, 0);
+        options.rotation.slots_max = 4;
+    });
+    let mut positions = Vec::new();
+    for id in 0..16 {
+        let written = rig.write(json!({"upsert_rows": [{"id": id}]})).await;
+        positions.push(written["seq"].clone());
+        if id >= 12 {
+            rig.post("flush").await;
+        }
+    }
+    rig.restart().await;
+    for (seq, last_id) in positions.into_iter().zip(0..) {
+        let past = json!({"as_of": {"seq": seq}, "rank_by": ["id", "asc"], "limit": 100});
+        assert_eq!(rig.ids(past).await, Vec::from_iter(0..=last_id));
     }
 }
 

@@ -8,7 +8,7 @@ use crate::lsm::{State, truncate};
 use crate::manifest::{self, WriteStatus};
 use crate::namespace::{Namespace, NodeState};
 use crate::store::ListEntry;
-use crate::types::{NamespaceId, Timestamp, WalSeq};
+use crate::types::{NamespaceId, Timestamp, WalSeq, limits};
 
 /// Writes a manifest. Failures are only logged, since the log is authoritative.
 pub(crate) async fn put_manifest(namespace: &Namespace, state: &State) {
@@ -58,17 +58,20 @@ pub(crate) async fn list_manifests(namespace: &Namespace) -> Result<Vec<(WalSeq,
     Ok(listed.into_iter().filter_map(manifest).collect())
 }
 
-/// Returns the listed manifests that history retention keeps.
+/// Returns the listed manifests that history retention keeps, and whether it also covers the states before the first of them.
 pub(super) async fn retained_manifests(
     namespace: &Namespace,
     listed: &[(WalSeq, Timestamp)],
-) -> Result<Vec<WalSeq>> {
+) -> Result<(Vec<WalSeq>, bool)> {
     let history_ms = namespace.shared.options.history_ms;
     let now = match history_ms {
         0 => Timestamp(0),
         _ => namespace.shared.store_time_or_own().await?,
     };
-    Ok(truncate::retained(listed, now, history_ms))
+    let retained = truncate::retained(listed, now, history_ms);
+    let are_all_young = truncate::n_young(listed, now, history_ms) == retained.len();
+    let covers_start = are_all_young && retained.len() < limits::HISTORY_MANIFESTS_MAX;
+    Ok((retained, covers_start))
 }
 
 /// Loads a manifest. Returns `None` if it is missing or corrupt.

@@ -73,7 +73,11 @@ pub(super) async fn truncate_log(namespace: &Arc<Namespace>, at_once: usize) -> 
         return Ok(());
     };
     let (newest, second) = (newest.seq, second.seq);
-    let mut retained = retained_manifests(namespace, &listed).await?;
+    let (mut retained, covers_start) = retained_manifests(namespace, &listed).await?;
+    // No manifest precedes the earliest retained states, so they are replayed from the first slot.
+    if covers_start && namespace.view().state.floor == 0 {
+        return Ok(());
+    }
     // The manifests in between need no more of the log than the oldest does.
     while let Some(oldest) = retained.last().filter(|oldest| **oldest < second) {
         if let Some(oldest) = load_manifest(namespace, *oldest).await? {
