@@ -30,7 +30,7 @@ impl Random {
         low + self.below(high - low + 1)
     }
 
-    /// One of `items`, which must not be empty.
+    /// An element of `items`, which must not be empty.
     pub(crate) fn pick<T: Clone>(&mut self, items: &[T]) -> T {
         items[self.below(items.len() as u64) as usize].clone()
     }

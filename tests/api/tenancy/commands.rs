@@ -124,11 +124,11 @@ fn operator_sets_up_a_tenant_whose_secrets_and_documents_stay_out_of_the_log() {
             .expect_err("no operator")
             .contains("the role `admin` in `*`")
     );
-    json("admin namespaces quotas acme max_batch_size=4");
+    json("admin namespaces quotas acme max_storage_bytes=4");
     assert!(
         call(&writer, "import rows.ndjson -n acme")
             .expect_err("too many")
-            .contains("Batch size limit exceeded: 5 / 4")
+            .contains("/ 4 bytes")
     );
     assert_includes(
         &json("admin stats acme"),

@@ -515,7 +515,7 @@ async fn open_feed_obeys_quotas_that_are_set_later() {
 }
 
 #[tokio::test]
-async fn running_load_obeys_a_batch_size_that_is_set_later() {
+async fn running_load_obeys_a_quota_that_is_set_later() {
     let server = Server::new().await;
     server.write(upsert([1])).await.ok();
     let (started, has_started) = tokio::sync::oneshot::channel();
@@ -533,9 +533,9 @@ async fn running_load_obeys_a_batch_size_that_is_set_later() {
     *request.body_mut() = Body::from_stream(lines);
     let change = async {
         has_started.await.expect("a reader");
-        server.set_quotas("t", json!({"max_batch_size": 1})).await;
+        server.set_quotas("t", json!({"max_vectors": 2})).await;
         changed.send(()).expect("a receiver");
     };
     let (reply, ()) = tokio::join!(server.send(request), change);
-    assert_exceeds(reply, "max_batch_size", "2 / 1");
+    assert_exceeds(reply, "max_vectors", "/ 2 vectors");
 }

@@ -323,7 +323,11 @@ fn bucket_with_a_flipped_byte_is_named_or_answers_the_same() {
                 }
                 let message = found.1["error"].as_str().unwrap_or_default();
                 let is_named = found.1["type"] == "data_corrupt" && message.contains(key.as_str());
-                assert!(is_named, "{what}: {step:?}: {found:?}");
+                // A list of backups goes on without a damaged record, and names it.
+                let is_listed = found.1["unreadable"][0]
+                    .as_str()
+                    .is_some_and(|name| key.ends_with(&format!("!/names/{name}")));
+                assert!(is_named || is_listed, "{what}: {step:?}: {found:?}");
                 *named.entry(kind_of(key)).or_default() += 1;
             }
         }

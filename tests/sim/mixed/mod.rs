@@ -5,7 +5,7 @@
 //! A run is a series of rounds. In each, a few clients call at once. Some order of their calls must explain every response and
 //! the state afterwards, by a reference model that shares no code with the engine.
 //!
-//! Read `round.rs` first. `draw.rs` has the workload, `model/` the expected results, `judge.rs` the search for an order,
+//! Read `round.rs` first. `draw/` has the workload, `model/` the expected results, `judge.rs` the search for an order,
 //! `feeds.rs` the consumers of change feeds, and `audit.rs` the restores of every snapshot and backup.
 
 mod audit;

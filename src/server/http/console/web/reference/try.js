@@ -44,6 +44,7 @@ const EXAMPLES = {
   batch: { operations: [{ op: "upsert", id: 1, metadata: RECORD.metadata }] },
   createKey: { name: "reader", role: "read", namespaces: ["tate"] },
   rotateKey: { grace_seconds: 3600 },
+  setKeyQuotas: { max_namespaces: 5 },
   createTenant: { id: "acme", name: "Acme", quotas: { tier: "free" } },
   createTenantVecstore: { id: "globex", name: "Globex", quotas: { max_vectors: 10000 } },
   setQuotas: QUOTAS,
