@@ -85,8 +85,12 @@ impl Tenancy {
         let reset = |_| async move { Ok(empty(name, limit)) };
         if let Err(error) = self.creators.update(name, reset).await {
             // Nobody learns the secret, but a rotation would issue one without the limit.
-            let _ = self.auth.revoke_key(actor, name).await;
-            return Err(error);
+            if self.auth.revoke_key(actor, name).await.is_ok() {
+                return Err(error);
+            }
+            let message =
+                format!("key `{name}` may exist without its limit: revoke it, and create it again");
+            return Err(Error::outcome_unknown(message).with_source(error));
         }
         Ok(new)
     }
