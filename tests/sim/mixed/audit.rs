@@ -84,7 +84,8 @@ impl Simulation {
     /// Deletes and reaps all namespaces. Then a new server must find every snapshot and backup whole.
     pub(super) async fn audit(&mut self) -> Verdict {
         let model = self.possible[0].clone();
-        for name in &model.read_only {
+        let read_only = self.possible.iter().flat_map(|model| &model.read_only);
+        for name in BTreeSet::from_iter(read_only) {
             call(&self.servers[1], name, Action::SetReadOnly(false)).await?;
         }
         self.servers[0].refresh().await?;

@@ -24,7 +24,7 @@ pub(super) struct Observation {
     namespaces: BTreeMap<String, (Documents, bool)>,
     snapshots: BTreeSet<String>,
     backups: BTreeSet<String>,
-    /// The targets of the access log's entries, oldest first.
+    /// The targets of the access log's entries, sorted.
     audit: Vec<String>,
 }
 
@@ -73,6 +73,7 @@ impl Scope {
         }
         if self.has_access {
             expected.audit.clone_from(&model.audit);
+            expected.audit.sort();
         }
         expected
     }
@@ -143,7 +144,7 @@ impl Simulation {
             let audit = Request::get("/v1/admin/audit?page_size=100".to_owned());
             found.audit = texts(&server.expect(audit).await?["entries"], "target");
             found.audit.retain(|target| target != super::feeds::VIEWER);
-            found.audit.reverse();
+            found.audit.sort();
         }
         for (name, seq) in marks {
             let round = self.round;

@@ -66,7 +66,11 @@ impl Model {
             | Action::RotateKey(_)
             | Action::RevokeKey(_)
             | Action::SetReadOnly(_) => return vec![self.change_access(call)],
-            Action::Write { key, .. } if !self.is_valid(*key) => return self.refuse(401),
+            Action::Write { key, route, .. }
+                if *route != Route::Segment && !self.is_valid(*key) =>
+            {
+                return self.refuse(401);
+            }
             _ => self.change_data(call, moment),
         };
         if self.read_only.contains(&call.namespace) {
@@ -91,6 +95,12 @@ impl Model {
             {
                 let empty = Namespace::new(call.number, Contents::default(), moment);
                 states.push(self.with(&call.namespace, empty));
+            }
+            // A key whose limit cannot be stored is revoked again.
+            Action::CreateKey(name) if !self.keys.contains_key(name) => {
+                let mut revoked = self.clone();
+                revoked.audit.extend([*name, *name].map(str::to_owned));
+                states.push(revoked);
             }
             // An undo voids receipts before it writes.
             Action::Undo { .. } => {
