@@ -88,7 +88,9 @@ impl Simulation {
         for name in BTreeSet::from_iter(read_only) {
             call(&self.servers[1], name, Action::SetReadOnly(false)).await?;
         }
-        self.servers[0].refresh().await?;
+        for server in &self.servers {
+            server.refresh().await?;
+        }
         for name in model.namespaces.keys() {
             self.restore_snapshots(name).await?;
             call(self.any_server(), name, Action::Delete { purge: true }).await?;
