@@ -87,7 +87,7 @@ impl Comparison {
             }
             _ => {
                 let mut resolutions = self.resolutions(id, false);
-                if resolutions.contains(&Resolution::Unchanged) && self.ours.get(&id).is_some() {
+                if resolutions.contains(&Resolution::Unchanged) && self.ours.contains_key(&id) {
                     resolutions.push(Resolution::Apply);
                 }
                 resolutions.push(Resolution::Conflict);
