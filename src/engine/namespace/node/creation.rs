@@ -1,6 +1,6 @@
 //! The guard that a caller puts on the creation of namespaces.
 //!
-//! It travels with the task, so that it holds for every call that binds a name, also one that outlives its request.
+//! The guard is task-local, so that it holds for every call that binds a name, also one that outlives its request.
 
 use std::sync::Arc;
 
