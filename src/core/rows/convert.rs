@@ -50,27 +50,12 @@ pub fn convert(schema: &NamespaceSchema, fields: &mut Fields) {
         let converted = match schema.get(name).map(|attribute| attribute.kind) {
             Some(kind) if !is_unconverted(kind, value) => None,
             Some(kind) if kind.is_vector() => stored_vector(kind, value),
-            Some(_) => exact_floats(value),
+            Some(_) => cast::floats_of(value).ok(),
             None => None,
         };
         if let Some(converted) = converted {
             *value = converted;
         }
-    }
-}
-
-/// The floats of an integer or a list of them, unless one would lose digits.
-fn exact_floats(value: &Value) -> Option<Value> {
-    match value {
-        Value::Int(integer) if integer.unsigned_abs() <= 1 << f64::MANTISSA_DIGITS => {
-            Some(Value::Float(*integer as f64))
-        }
-        Value::Array(items) => items
-            .iter()
-            .map(exact_floats)
-            .collect::<Option<_>>()
-            .map(Value::Array),
-        _ => None,
     }
 }
 
