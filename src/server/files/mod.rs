@@ -84,7 +84,11 @@ pub(crate) fn damaged(
     format: &str,
     cause: impl Into<Box<dyn std::error::Error + Send + Sync>>,
 ) -> Error {
-    Error::invalid(format!("the body is not {format}, or is truncated")).with_source(cause)
+    // The messages of libraries may quote any amount of the file.
+    let cause = cause.into().to_string();
+    Error::invalid(format!(
+        "the body is not {format}, or is truncated: {cause:.200}"
+    ))
 }
 
 /// A document that failed to parse.

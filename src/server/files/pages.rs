@@ -3,6 +3,7 @@
 use std::io::{self, Read};
 
 use flate2::bufread::MultiGzDecoder;
+use lz4_flex::frame::FrameDecoder;
 use parquet::basic::{Compression, ConvertedType, Encoding, Type};
 use parquet::column::page::Page;
 use parquet::file::metadata::ColumnChunkMetaData;
@@ -27,8 +28,6 @@ const PAGE_HEADER: Shape = Struct(&[
 ]);
 /// A type of page that no program writes, and that the library skips.
 const INDEX_PAGE: i64 = 1;
-/// The first bytes of LZ4 in frames, current and legacy.
-const LZ4_FRAMES: [&[u8]; 2] = [b"\x04\x22\x4d\x18", b"\x02\x21\x4c\x18"];
 /// Memory for a view, the widest of the types of fixed size, bytes.
 const VALUE_BYTES: u64 = 16;
 /// Memory for the decoder of a column, and for one with the contexts of zstd, bytes.
@@ -81,16 +80,13 @@ impl PageHeader {
         let stored = read()?;
         let start = self.level_bytes.iter().sum::<u64>() as usize;
         let packed = stored.as_ref().get(start..).unwrap_or_default();
-        if codec == Compression::LZ4 {
-            let is_framed = LZ4_FRAMES.iter().any(|magic| packed.starts_with(magic));
-            return if is_framed {
-                Err(unsupported("lz4 in frames"))
-            } else {
-                Ok(())
-            };
-        }
-        let mut plain = MultiGzDecoder::new(packed).take(self.plain_bytes + 1);
-        // Invalid data is left to the library: a page may be stored without compression.
+        let decoder: Box<dyn Read> = if codec == Compression::LZ4 {
+            Box::new(FrameDecoder::new(packed))
+        } else {
+            Box::new(MultiGzDecoder::new(packed))
+        };
+        let mut plain = decoder.take(self.plain_bytes + 1);
+        // Invalid data is left to the library: a page may be stored without compression, or as LZ4 without frames.
         let _ = io::copy(&mut plain, &mut io::sink());
         if plain.limit() == 0 {
             return Err(not_parquet("a page is larger than it declares"));

@@ -1,5 +1,6 @@
 //! Small files that declare, or expand to, far more than a server has.
 
+use std::io::Write;
 use std::sync::Arc;
 
 use arrow_array::builder::StringViewBuilder;
@@ -166,6 +167,7 @@ const DELTA_BYTE_ARRAY: usize = 7;
 const RLE_DICTIONARY: usize = 8;
 const UNCOMPRESSED: usize = 0;
 const GZIP: usize = 2;
+const LZ4: usize = 5;
 const ZSTD: usize = 6;
 
 fn group(n_children: usize) -> Thrift {
@@ -321,6 +323,13 @@ pub(super) fn parquet_prefixes(n_rows: usize) -> Vec<u8> {
     )
 }
 
+/// The LZ4 of early Parquet libraries: a frame.
+fn lz4_frame(bytes: &[u8]) -> Vec<u8> {
+    let mut encoder = lz4_flex::frame::FrameEncoder::new(Vec::new());
+    encoder.write_all(bytes).expect("written");
+    encoder.finish().expect("a frame")
+}
+
 /// A valid file with a value below `depth` groups.
 pub(super) fn parquet_nested(depth: usize) -> Vec<u8> {
     let mut schema = vec![group(1); depth + 1];
@@ -359,6 +368,8 @@ pub(super) fn all() -> Vec<Upload> {
         upload("2^40 suffixes", "parquet", plain(text_leaf(REQUIRED), &[data(2, DELTA_BYTE_ARRAY, &[lengths(2, 0, 0), endless].concat())]), 400, "not Parquet"),
         upload("a page of 2 GiB", "parquet", chunk(integers(), ZSTD, &[page(0, 1, PLAIN, MOST, &zstd_run(&[], 0, 2_047))]), 413, "a row group"),
         upload("a page of 4 bytes and 3 GiB", "parquet", chunk(integers(), GZIP, &[page(0, 1, PLAIN, 4, &gzip(&vec![0; MIB]).repeat(3_072))]), 400, "not Parquet"),
+        upload("a frame of 4 bytes and 16 MiB", "parquet", chunk(integers(), LZ4, &[page(0, 1, PLAIN, 4, &lz4_frame(&vec![0; 16 * MIB]))]), 400, "larger than it declares"),
+        upload("a frame of its declared size", "parquet", chunk(integers(), LZ4, &[page(0, 1, PLAIN, 4, &lz4_frame(&[7; 4]))]), 200, "\"rows_upserted\":1,"),
         upload("text that is not UTF-8", "parquet", plain(leaf(BYTE_ARRAY, REQUIRED, &[(6, int(19))]), &[data(1, PLAIN, &prefixed(b"\xff"))]), 400, "UTF-8"),
         upload("a list of 2^31 nulls", "arrow", column(one_list(NullArray::new(MOST))), 413, "values"),
         upload("2^60 rows of nulls", "arrow", column(NullArray::new(1 << 60)), 413, "values"),

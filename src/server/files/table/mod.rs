@@ -16,8 +16,9 @@ use csv::{ByteRecord, ReaderBuilder};
 
 use super::{Failure, Names, Piece, PieceBuffer, check_columns, shown};
 use crate::error::{Error, Result};
-use crate::types::AttributeType;
 use crate::types::document::{AttributeSpec, Document, RawValue, SchemaSpec};
+use crate::types::schema::validate_attribute_name;
+use crate::types::{AttributeType, limits};
 use column::Column;
 
 /// Escapes text so that it round-trips and spreadsheets do not evaluate it as a formula.
@@ -223,6 +224,10 @@ impl Table {
                 "" => format!("column_{}", at + 1).into(),
                 name => self.as_known(self.options.names.of(&Arc::from(name))),
             };
+            // The write would refuse it too, but only after every row had repeated it.
+            if name.len() > limits::ATTRIBUTE_NAME_BYTES_MAX {
+                validate_attribute_name(&name).map_err(|error| error.within(&place))?;
+            }
             if !seen.insert(Arc::clone(&name)) {
                 return Err(Error::invalid(format!(
                     "two columns on line {} are named `{name}`: rename one (`map`)",

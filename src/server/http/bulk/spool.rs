@@ -108,7 +108,7 @@ impl Spool {
     ) -> Result<Next<(Piece, usize)>> {
         // The libraries panic on some invalid input. The error ends the load, so their state is not used again.
         let next = catch_unwind(AssertUnwindSafe(|| self.fill(is_small, lease)));
-        next.unwrap_or_else(|_| Err(not_arrow("the decoder panicked")))
+        next.unwrap_or_else(|_| Err(not_arrow("its parts contradict each other")))
     }
 
     fn fill(&mut self, is_small: bool, lease: &mut Lease) -> Result<Next<(Piece, usize)>> {
