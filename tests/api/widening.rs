@@ -172,8 +172,18 @@ async fn import_widens_an_integer_unless_it_declares_one() {
             .await;
         let declared = format!("format={format}&schema=%7B%22a%22:%22int%22%7D");
         assert_eq!(load(&rig, &declared, fractions).await.0, 400);
+        assert_eq!(
+            load(&rig, &format!("{declared}&dry_run=true"), fractions)
+                .await
+                .0,
+            400
+        );
+        let (_, preview) = load(&rig, &format!("format={format}&dry_run=true"), fractions).await;
+        let types = ["a", "b", "c"].map(|name| &preview["schema"][name]["type"]);
+        assert_eq!(types, ["float", "float", "int"], "{preview}");
         assert_eq!(type_of(&rig, "a").await, "int");
         let (status, report) = load(&rig, &format!("format={format}"), fractions).await;
+        assert_eq!(report["notes"], preview["notes"]);
         assert!(
             status == 200 && report["notes"].to_string().contains("`a` was widened"),
             "{report}"

@@ -5,7 +5,6 @@ use super::fields::Fields;
 use super::{cast, cell};
 use crate::types::{AttrId, AttributeSchema, AttributeType, NamespaceSchema, ScalarType, Value};
 
-const INT: AttributeType = AttributeType::Scalar(ScalarType::Int);
 const FLOAT: AttributeType = AttributeType::Scalar(ScalarType::Float);
 const INTS: AttributeType = AttributeType::Array(ScalarType::Int);
 const UINTS: AttributeType = AttributeType::Array(ScalarType::Uint);
@@ -13,10 +12,7 @@ const FLOATS: AttributeType = AttributeType::Array(ScalarType::Float);
 
 /// Whether an attribute can change from one type to the other and keep its values. It gets a new number then.
 pub fn is_conversion(from: AttributeType, to: AttributeType) -> bool {
-    matches!(
-        (from, to),
-        (INT, FLOAT) | (INTS, FLOATS) | (INTS | UINTS | FLOATS, AttributeType::Vector { .. })
-    )
+    cast::widened(from) == Some(to) || (matches!(from, INTS | UINTS | FLOATS) && to.is_vector())
 }
 
 /// The attributes whose types changed, as a conversion changes them, in the entry that replaced one schema with the other.

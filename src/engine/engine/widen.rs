@@ -10,7 +10,8 @@ use crate::error::{Error, ErrorKind, Fact, Result};
 use crate::namespace::IdempotencyKey;
 use crate::types::document::{SchemaSpec, WriteBatch};
 use crate::types::operation::OperationKind;
-use crate::types::{NamespaceName, limits};
+use crate::types::{NamespaceName, NamespaceSchema, limits};
+use crate::write::bind::{BoundWrite, bind};
 use crate::write::widen::{self, fractions, inexact_integers};
 
 impl Engine {
@@ -64,7 +65,7 @@ fn change_of(spec: SchemaSpec, cause: &WriteBatch) -> WriteBatch {
 }
 
 /// The widenings of one bulk load.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Widener {
     engine: Engine,
     name: NamespaceName,
@@ -102,7 +103,10 @@ impl Widener {
             let Err(refused) = load.write(batch, key).await else {
                 return Ok(());
             };
-            let Some((row, spec)) = self.remedy(batch, &refused) else {
+            let view = self.engine.catalog.get(&self.name).map(|open| open.view());
+            let Some((row, spec)) =
+                view.and_then(|view| self.remedy(&view.schema, batch, &refused))
+            else {
                 return Err(refused);
             };
             load.flush().await?;
@@ -120,11 +124,34 @@ impl Widener {
         }
     }
 
+    /// Validates a batch for a dry run, and widens `schema` as [`Self::write`] would. Stored values are not checked.
+    ///
+    /// Errors: as [`bind`].
+    pub fn dry_run(
+        &mut self,
+        schema: &mut NamespaceSchema,
+        batch: &WriteBatch,
+    ) -> Result<BoundWrite> {
+        loop {
+            self.check_exact(batch)?;
+            let refused = match bind(schema, batch, self.engine.shared.clock.now()) {
+                Ok(bound) => return Ok(bound),
+                Err(refused) => refused,
+            };
+            let (_, spec) = self.remedy(schema, batch, &refused).ok_or(refused)?;
+            *schema = widen::applied(schema, &spec);
+            self.widened.extend(spec.attributes.into_keys());
+        }
+    }
+
     /// The row of an error, and the schema change that would admit it.
-    fn remedy(&self, batch: &WriteBatch, refused: &Error) -> Option<(usize, SchemaSpec)> {
-        let row = refused.row()?;
-        let view = self.engine.catalog.get(&self.name)?.view();
-        let (schema, now) = (&view.schema, self.engine.shared.clock.now());
+    fn remedy(
+        &self,
+        schema: &NamespaceSchema,
+        batch: &WriteBatch,
+        refused: &Error,
+    ) -> Option<(usize, SchemaSpec)> {
+        let (row, now) = (refused.row()?, self.engine.shared.clock.now());
         let spec = widen::needed(schema, batch, batch.upserts.get(row)?, false, now);
         let is_open = |name| !self.fixed.contains(name) && !self.widened.contains(name);
         (!spec.attributes.is_empty() && spec.attributes.keys().all(is_open)).then_some((row, spec))

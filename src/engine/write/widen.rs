@@ -25,18 +25,23 @@ pub(crate) fn needed(
     if spec.attributes.is_empty() {
         return spec;
     }
-    let mut wider = schema.clone();
-    for (name, attribute) in &mut wider.attributes {
-        attribute.kind = spec
-            .attributes
-            .get(name)
-            .map_or(attribute.kind, |one| one.kind);
-    }
+    let wider = applied(schema, &spec);
     let validated = Validator::new(&wider, write, now).and_then(|mut validator| {
         let id = raw::lenient_id(schema.id_kind, &document.id)?;
         validator.validate(&id, document.attributes.clone(), is_patch)
     });
     validated.map_or_else(|_| SchemaSpec::default(), |_| spec)
+}
+
+/// The types after a change from [`needed`]. Good for validating only: the real change also renumbers the attributes.
+pub(crate) fn applied(schema: &NamespaceSchema, spec: &SchemaSpec) -> NamespaceSchema {
+    let mut wider = schema.clone();
+    for (name, attribute) in &mut wider.attributes {
+        if let Some(declared) = spec.attributes.get(name) {
+            attribute.kind = declared.kind;
+        }
+    }
+    wider
 }
 
 /// The paths at which a document has a number with a fraction.

@@ -6,14 +6,14 @@ use serde_json::{Map, Value, json};
 
 use super::source::Source;
 use super::{LoadError, Loader, REPORTED_FAILURES_MAX, failure, next};
-use crate::engine::bind::bind;
+use crate::engine::Widener;
 use crate::error::Result;
 use crate::files::Piece;
 use crate::http::dto::load::LoadPreview;
 use crate::http::dto::namespace::schema_view;
 use crate::runtime::clock::within_ms;
+use crate::types::NamespaceSchema;
 use crate::types::document::{Document, RawValue, WriteBatch};
-use crate::types::{NamespaceSchema, Timestamp};
 
 /// Documents that a dry run shows.
 const SHOWN_ROWS: usize = 3;
@@ -40,8 +40,8 @@ impl Loader<'_> {
         piece.documents.truncate(n_rows);
         piece.lines.truncate(n_rows);
         let (schema, skips) = (self.schema.clone(), self.options.skips);
-        let now = self.state.clock.now();
-        let work = move || validate(&schema, declared, piece, skips, now);
+        let widener = self.widener.clone();
+        let work = move || validate(schema, declared, piece, skips, widener);
         Ok(self.state.compute.run(work).await??)
     }
 }
@@ -58,16 +58,16 @@ async fn discard(frames: &mut BodyDataStream) {
 
 /// Binds a piece to the schema as a load would, listing invalid rows if the load `skips` them.
 fn validate(
-    schema: &NamespaceSchema,
+    mut schema: NamespaceSchema,
     mut batch: WriteBatch,
     mut piece: Piece,
     skips: bool,
-    now: Timestamp,
+    mut widener: Widener,
 ) -> Result<LoadPreview> {
     piece.drop_replaced();
     (batch.has_upserts, batch.upserts) = (true, piece.documents);
     let schema = loop {
-        let error = match bind(schema, &batch, now) {
+        let error = match widener.dry_run(&mut schema, &batch) {
             Ok(bound) => break bound.schema,
             Err(error) => error,
         };
@@ -87,6 +87,7 @@ fn validate(
             batch.upserts.truncate(row);
         }
     };
+    piece.notes.extend(widener.notes());
     let failures = piece.failures.into_iter().take(REPORTED_FAILURES_MAX);
     Ok(LoadPreview {
         errors: failures.map(Into::into).collect(),
