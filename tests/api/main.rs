@@ -46,6 +46,7 @@ mod openapi;
 mod places;
 mod recall;
 mod referee;
+mod refusing;
 mod relevance;
 mod results;
 mod rig;

@@ -1,15 +1,11 @@
 //! Maintenance and settings beside a second server, retained history and a failing store.
 
-use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::Ordering;
 
-use async_trait::async_trait;
-use bytes::Bytes;
-use elacsym::store::object::ObjectBucket;
-use elacsym::store::{Bucket, CreateOutcome, GetOutcome, ListEntry, StoreError, StoreKind};
 use serde_json::{Value, json};
 
+use super::refusing::RefusingBucket;
 use super::rig::{Rig, WRITE};
 
 #[tokio::test]
@@ -56,65 +52,6 @@ async fn states_before_the_first_flush_are_retained_like_later_ones() {
     }
 }
 
-/// A store that refuses one read.
-#[derive(Debug)]
-struct RefusingBucket {
-    inner: ObjectBucket,
-    /// The reads that pass before it; negative once it has been refused.
-    reads_left: AtomicI64,
-}
-
-impl RefusingBucket {
-    fn admit(&self, key: &str) -> Result<(), StoreError> {
-        if self.reads_left.fetch_sub(1, Ordering::SeqCst) == 0 {
-            return Err(StoreError::determinate("get", key, "refused"));
-        }
-        Ok(())
-    }
-}
-
-#[async_trait]
-impl Bucket for RefusingBucket {
-    async fn create(&self, key: &str, bytes: Bytes) -> Result<CreateOutcome, StoreError> {
-        self.inner.create(key, bytes).await
-    }
-
-    async fn put(&self, key: &str, bytes: Bytes) -> Result<(), StoreError> {
-        self.inner.put(key, bytes).await
-    }
-
-    async fn get(&self, key: &str) -> Result<GetOutcome, StoreError> {
-        self.admit(key)?;
-        self.inner.get(key).await
-    }
-
-    async fn get_range(&self, key: &str, range: Range<u64>) -> Result<GetOutcome, StoreError> {
-        self.admit(key)?;
-        self.inner.get_range(key, range).await
-    }
-
-    async fn list(
-        &self,
-        prefix: &str,
-        start_after: Option<&str>,
-        limit: Option<usize>,
-    ) -> Result<Vec<ListEntry>, StoreError> {
-        self.inner.list(prefix, start_after, limit).await
-    }
-
-    async fn delete(&self, key: &str) -> Result<(), StoreError> {
-        self.inner.delete(key).await
-    }
-
-    fn kind(&self) -> StoreKind {
-        self.inner.kind()
-    }
-
-    fn url(&self) -> &str {
-        self.inner.url()
-    }
-}
-
 #[tokio::test]
 async fn committed_change_is_never_reported_as_failed() {
     for (method, route, change, pointer) in [
@@ -134,10 +71,7 @@ async fn committed_change_is_never_reported_as_failed() {
     ] {
         let mut n_failures = 0;
         for reads in 0.. {
-            let bucket = Arc::new(RefusingBucket {
-                inner: ObjectBucket::memory(),
-                reads_left: AtomicI64::new(-1),
-            });
+            let bucket = Arc::new(RefusingBucket::new());
             let rig = Rig::on(Arc::clone(&bucket) as _, |_| {});
             rig.write(json!({"upsert_rows": [{"id": 1}]})).await;
             let before = rig.get(route).await;

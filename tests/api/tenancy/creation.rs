@@ -1,5 +1,8 @@
 //! New namespaces by every route: the limit of their creator, and names that an operator has deleted.
 
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
 use elacsym::format::access::CREATORS;
 use elacsym::store::Bucket;
 use elacsym::types::quota::Tier;
@@ -8,7 +11,8 @@ use serde_json::{Value, json};
 
 use super::tokens::Issuer;
 use super::{KEYS, OPERATOR, Reply, Server, TENANTS, slow_rig, upsert};
-use crate::rig::assert_includes;
+use crate::refusing::RefusingBucket;
+use crate::rig::{Rig, assert_includes};
 
 const QUOTAS: &str = "/v1/admin/keys/k/quotas";
 
@@ -318,6 +322,28 @@ async fn key_at_a_large_limit_causes_few_store_requests_and_still_finds_room() {
         .await;
     server.rig.clock.advance_ms(400);
     write(&server, &key, "new").await.ok();
+}
+
+#[tokio::test(start_paused = true)]
+async fn key_that_a_failing_store_leaves_without_its_limit_is_reported_as_in_doubt() {
+    let mut outcomes = Vec::new();
+    for creates in 0.. {
+        let bucket = Arc::new(RefusingBucket::new());
+        let server = Server::with_rig(Rig::on(Arc::clone(&bucket) as _, |_| {}), |_| {}).await;
+        bucket.creates_left.store(creates, Ordering::SeqCst);
+        let spec = json!({"name": "k", "role": "write", "namespaces": ["q*"], "quotas": {"max_namespaces": 1}});
+        let reply = server.call(OPERATOR, "POST", KEYS, spec).await;
+        bucket.creates_left.store(i64::MAX, Ordering::SeqCst);
+        let quotas = server.call(OPERATOR, "GET", QUOTAS, Value::Null).await;
+        if reply.status == 200 {
+            assert_eq!(quotas.ok()["max_namespaces"], 1);
+            break;
+        }
+        let is_in_doubt = reply.json["type"] == "outcome_unknown";
+        assert!(is_in_doubt || quotas.status == 404, "{}", reply.text);
+        outcomes.push((is_in_doubt, quotas.status));
+    }
+    assert!(outcomes.contains(&(true, 200)), "{outcomes:?}");
 }
 
 #[tokio::test]
