@@ -4,6 +4,7 @@ use elacsym::format::access::{
     AccessChange, AccessCheckpoint, AccessEntry, ApiKey, CreatorRecord, NamespaceLimit,
     Reservation, Role, TenantRecord, TenantStatus, closed_key, creator_prefix,
 };
+use elacsym::format::path::retired;
 use elacsym::format::usage::{Usage, UsageRecord, delta_key};
 use elacsym::types::quota::Quotas;
 use elacsym::types::{NamespaceName, Timestamp};
@@ -103,18 +104,17 @@ pub(crate) fn creator(limit: NamespaceLimit) -> CreatorRecord {
     }
 }
 
-/// A changed key would lift every limit, or open every closed name.
+/// A changed key would lift every limit, open every closed name, or show a tenant the backups of the last one.
 #[test]
-fn keys_of_creators_and_closed_names_stay() {
+fn keys_of_creators_and_of_closed_and_retired_names_stay() {
     // The BLAKE3 test vector of the empty input.
     assert_eq!(
         creator_prefix(""),
         "access/creators/af1349b9f5f9a1a6a0404dea36dcc949/"
     );
-    assert_eq!(
-        closed_key(&NamespaceName::parse("acme").expect("a name")),
-        "access/closed/acme!"
-    );
+    let name = NamespaceName::parse("acme").expect("a name");
+    assert_eq!(closed_key(&name), "access/closed/acme!");
+    assert_eq!(retired(&name, 2), "access/retired/acme!/00000002");
 }
 
 pub(crate) fn usage() -> UsageRecord {

@@ -1,4 +1,4 @@
-//! The part of the story with a branch, a copy, a snapshot, a restore and a backup.
+//! The part of the story with a branch, a copy, a snapshot, a restore, a backup, an undo and a merge.
 
 use serde_json::{Value, json};
 
@@ -15,6 +15,22 @@ fn edit(name: &str, ids: std::ops::Range<u64>, n: u64) -> Step {
     )
 }
 
+/// A write with an idempotency key, which the story takes back.
+pub(super) fn undone_write() -> Step {
+    Step {
+        key: Some("undone"),
+        ..edit("journal", 1..3, 2)
+    }
+}
+
+pub(super) fn merge() -> Step {
+    step(
+        "POST",
+        "/v1/namespaces/journal/merge",
+        json!({"from": "draft"}),
+    )
+}
+
 pub(super) fn steps() -> Vec<Step> {
     vec![
         edit("trunk", 0..6, 1),
@@ -27,11 +43,26 @@ pub(super) fn steps() -> Vec<Step> {
         compact("trunk"),
         post("snapshots/first/restore", json!({})),
         edit("trunk", 0..1, 4),
+        edit("journal", 0..2, 1),
+        undone_write(),
+        step(
+            "POST",
+            "/v1/namespaces/journal/undo",
+            json!({"since": {"seq": 2}}),
+        ),
+        write("journal", json!({"schema": {"n": "float"}})),
+        write("draft", json!({"branch_from_namespace": "journal"})),
+        write(
+            "draft",
+            json!({"upsert_rows": [{"id": 5, "n": 0.5, "note": "new"}]}),
+        ),
+        merge(),
+        write("journal", json!({"schema": {"note": {"drop": true}}})),
     ]
 }
 
 pub(super) fn questions() -> Vec<Step> {
-    let mut steps = Vec::from(["trunk", "twig", "cutting"].map(everything));
+    let mut steps = Vec::from(["trunk", "twig", "cutting", "journal", "draft"].map(everything));
     steps.extend(
         ["snapshots", "backups"]
             .map(|path| step("GET", format!("/v1/namespaces/trunk/{path}"), Value::Null)),

@@ -1,7 +1,8 @@
 //! Golden buckets: whole stores written by older versions, with the responses they must always produce.
 //!
 //! `tests/golden/bucket/v1/` is a store; `v1.json` lists requests, responses and the bytes to flip in a copy. Neither is ever
-//! rewritten: a new format level adds an entry to `VERSIONS`.
+//! rewritten: a new format level adds an entry to `VERSIONS`. Bytes are flipped in the oldest and the newest store, or in all with
+//! `ELACSYM_TEST_FLIPS=all`.
 
 mod history;
 mod story;
@@ -17,7 +18,7 @@ use story::{SHELVES, Step};
 use world::{Folder, Server};
 
 /// The stores that must be readable, oldest first; the newest is what this version writes.
-const VERSIONS: [&str; 6] = ["v1", "v2", "v3", "v4", "v5", "v6"];
+const VERSIONS: [&str; 7] = ["v1", "v2", "v3", "v4", "v5", "v6", "v7"];
 
 struct Golden {
     objects: Objects,
@@ -265,6 +266,29 @@ fn bucket_of_each_version_is_branched_and_backed_up_and_its_own_backup_restored(
 }
 
 #[test]
+fn stored_undo_still_refuses_its_key_and_stored_merge_still_knows_a_dropped_attribute() {
+    for version in VERSIONS.into_iter().filter(|version| *version >= "v7") {
+        let bucket = Folder::of(&Golden::read(version).objects);
+        block(async {
+            let server = Server::on(&bucket, 60).await;
+            let (status, answer) = server.send(&history::undone_write()).await;
+            assert_eq!(status, 422, "{version}: {answer}");
+            let patch = story::write("draft", json!({"patch_rows": [{"id": 5, "n": 1.5}]}));
+            for step in [patch, history::merge()] {
+                let (status, answer) = server.send(&step).await;
+                assert_eq!(status, 200, "{version}: {step:?}: {answer}");
+            }
+            assert_eq!(
+                server.send(&story::everything("journal")).await.1["rows"],
+                json!([{"id": 0, "n": 1.0}, {"id": 1, "n": 1.0}, {"id": 5, "n": 1.5}]),
+                "{version}"
+            );
+            server.finish().await;
+        });
+    }
+}
+
+#[test]
 fn bucket_of_each_version_merges_and_collects_and_answers_the_same() {
     for version in VERSIONS {
         let golden = Golden::read(version);
@@ -307,8 +331,14 @@ fn of_documents(mut answer: Value) -> Value {
 }
 
 #[test]
+#[allow(clippy::disallowed_methods, reason = "a setting of this test")]
 fn bucket_with_a_flipped_byte_is_named_or_answers_the_same() {
-    for version in VERSIONS {
+    let is_all = std::env::var("ELACSYM_TEST_FLIPS").is_ok_and(|stores| stores == "all");
+    let ends = [VERSIONS[0], VERSIONS[VERSIONS.len() - 1]];
+    for version in VERSIONS
+        .into_iter()
+        .filter(|version| is_all || ends.contains(version))
+    {
         let golden = Golden::read(version);
         let mut named: BTreeMap<&str, u32> = BTreeMap::new();
         for (key, at) in &golden.flips {
