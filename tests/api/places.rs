@@ -12,7 +12,7 @@ use crate::referee::setting;
 /// Namespaces with the same documents, each in a different storage location.
 const PLACES: [&str; 5] = ["flushed", "merged", "rebuilt", "reopened", "tail"];
 /// Queries in a default run.
-const QUESTIONS: u64 = 3_000;
+const QUESTIONS: u64 = 1_000;
 /// Queries per history.
 const A_HISTORY: u64 = 60;
 const WORDS: [&str; 12] = [

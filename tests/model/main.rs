@@ -2,7 +2,7 @@
 //! loses replies and executes late, with nodes that stall and die anywhere.
 //!
 //! Every scenario must be safe as it is, and every mutation must be caught. `ELACSYM_TEST_MODEL=full` explores
-//! up to five million states of each scenario; otherwise a smaller slice. Read `world.rs` first, then
+//! up to five million states of each scenario, `long` 300,000, and the default 100,000. Read `world.rs` first, then
 //! `node.rs`, `system.rs` (with a file for each phase of an operation) and `scenario.rs`. `garbage/`, `names/`, `branches.rs` and
 //! `backups.rs` are configurations of their own.
 
@@ -114,15 +114,12 @@ where
     }
 }
 
-fn is_full() -> bool {
-    std::env::var("ELACSYM_TEST_MODEL").is_ok_and(|bound| bound == "full")
-}
-
 /// State and time limits per scenario.
 fn bounds() -> (usize, Duration) {
-    match is_full() {
-        true => (5_000_000, Duration::from_secs(60)),
-        false => (300_000, Duration::from_secs(10)),
+    match std::env::var("ELACSYM_TEST_MODEL").as_deref() {
+        Ok("full") => (5_000_000, Duration::from_secs(60)),
+        Ok("long") => (300_000, Duration::from_secs(10)),
+        _ => (100_000, Duration::from_secs(10)),
     }
 }
 

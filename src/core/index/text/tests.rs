@@ -113,18 +113,20 @@ fn naive(
     let n_words: usize = with_text.iter().map(|(_, words)| words.len()).sum();
     let average = n_words as f64 / n_texts;
     let FullText { k1, b, k3, .. } = *settings;
+    let n_having = |token| {
+        all.iter()
+            .filter(|(_, words)| words.contains(token))
+            .count() as f64
+    };
+    let having: Vec<f64> = asked.iter().map(|(token, _)| n_having(token)).collect();
     let mut scored = Vec::new();
     for (row, words) in &all {
         let mut score = 0.0;
-        for (token, times) in asked {
+        for ((token, times), having) in asked.iter().zip(&having) {
             let count = words.iter().filter(|word| *word == token).count() as f64;
             if count == 0.0 {
                 continue;
             }
-            let having = all
-                .iter()
-                .filter(|(_, words)| words.contains(token))
-                .count() as f64;
             let rarity = (1.0 + (n_texts - having + 0.5) / (having + 0.5)).ln();
             let length = words.len() as f64 / average;
             let part = count * (k1.0 + 1.0) / (count + k1.0 * (1.0 - b.0 + b.0 * length));

@@ -49,8 +49,13 @@ fn nearest(
         let rows = rows.filter(|(_, row)| is_in(words, *row));
         nearest.extend(rows.map(|(vector, row)| (exact.distance(vector), (index, row))));
     }
-    nearest.sort_by(|a, b| a.0.total_cmp(&b.0));
-    nearest.into_iter().take(10).map(|(_, row)| row).collect()
+    let order = |a: &(f32, Row), b: &(f32, Row)| a.0.total_cmp(&b.0).then(a.1.cmp(&b.1));
+    if nearest.len() > 10 {
+        nearest.select_nth_unstable_by(10, order);
+        nearest.truncate(10);
+    }
+    nearest.sort_by(order);
+    nearest.into_iter().map(|(_, row)| row).collect()
 }
 
 /// Top-10 candidates from the joined index; `filters` match `matching` rows.
