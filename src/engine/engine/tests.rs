@@ -313,25 +313,27 @@ async fn random_store_faults_lose_and_double_nothing() {
             engine_on(Arc::clone(&faulty), 2 * seed + 1),
             engine_on(faulty, 2 * seed + 2),
         ];
-        let mut legal: Vec<Vec<i64>> = vec![vec![]; 8];
+        // `None` stands for a missing document.
+        let mut legal: Vec<Vec<Option<i64>>> = vec![vec![None]; 8];
         for step in 0..60_i64 {
             let id = step % 8;
             let engine = &engines[(step % 3 % 2) as usize];
             match engine.write(&name(), upsert([(id, step)]), None).await {
-                Ok(_) => legal[id as usize] = vec![step],
+                Ok(_) => legal[id as usize] = vec![Some(step)],
                 Err(error) if error.kind() == ErrorKind::OutcomeUnknown => {
-                    legal[id as usize].push(step);
+                    legal[id as usize].push(Some(step));
                 }
                 Err(error) => {
                     assert_eq!(error.kind(), ErrorKind::Unavailable, "seed {seed}: {error}")
                 }
             }
         }
-        for (id, year) in rows(&engine_on(inner, 1_000 + seed)).await {
-            let legal = &legal[id as usize];
+        let stored = rows(&engine_on(inner, 1_000 + seed)).await;
+        for (id, legal) in (0..).zip(&legal) {
+            let mut years = stored.iter().filter(|row| row.0 == id).map(|row| row.1);
             assert!(
-                legal.contains(&year),
-                "seed {seed}: id {id} is {year}, legal {legal:?}"
+                legal.contains(&years.next()) && years.next().is_none(),
+                "seed {seed}: id {id} of {stored:?}, legal {legal:?}"
             );
         }
     }
