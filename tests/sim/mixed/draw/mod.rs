@@ -432,9 +432,12 @@ impl Draw<'_> {
             return self.anywhere(vec![Action::Compact]);
         }
         // The other server does all that during a stall, which leaves unflushed writes from before a compaction.
+        // Both clients first wait out the stalled server's claim, or else its flush would take in all their writes.
         self.stall();
-        self.client(1, 1_000, &self.name.clone(), writes);
-        self.client(1, 1_000, &self.name.clone(), vec![Action::Compact]);
+        for actions in [writes, vec![self.write(), Action::Compact]] {
+            let actions = [vec![Action::Flush], actions].concat();
+            self.client(1, 1_000, &self.name.clone(), actions);
+        }
     }
 
     fn restore(&mut self) {
