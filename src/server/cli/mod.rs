@@ -19,6 +19,8 @@ mod history;
 mod import;
 mod inspect;
 mod namespaces;
+#[cfg(test)]
+mod reference;
 mod serve;
 mod top;
 mod wire;
@@ -235,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn exit_code_bad_store_url_is_that_of_wrong_settings() {
+    fn invalid_store_url_exits_with_code_2() {
         for url in ["ftp://bucket", "s3://", "file://relative/dir"] {
             let error = inspect::inspect(&settings_of(url), "STORE").expect_err(url);
             assert_eq!(exit_code(&error), 2, "{url}: {error}");
@@ -243,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn inspect_missing_directory_is_told_and_not_made() {
+    fn inspect_reports_a_missing_directory_without_creating_it() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let missing = dir.path().join("missing");
         let settings = settings_of(missing.to_str().expect("text"));

@@ -1,0 +1,145 @@
+//! Derives the tables of `docs/commands.md` from the definitions of the commands.
+
+use clap::{Arg, Args, Command, CommandFactory};
+
+use super::client::TargetArgs;
+use super::{Cli, SettingsArgs};
+
+const PAGE: &str = "docs/commands.md";
+/// The first heading that is derived. The text above it is written by hand.
+const START: &str = "## Settings options\n";
+
+/// Options that many commands have, and that the page lists once.
+struct SharedOptions {
+    heading: &'static str,
+    options: Vec<Arg>,
+}
+
+fn arguments(command: &Command) -> Vec<Arg> {
+    let is_listed = |argument: &&Arg| {
+        !argument.is_hide_set() && !["help", "version"].contains(&argument.get_id().as_str())
+    };
+    command.get_arguments().filter(is_listed).cloned().collect()
+}
+
+fn options_of<A: Args>() -> Vec<Arg> {
+    let mut command = A::augment_args(Command::new(""));
+    command.build();
+    arguments(&command)
+}
+
+/// Whether a list has an option of this name and meaning.
+fn has(list: &[Arg], option: &Arg) -> bool {
+    list.iter()
+        .any(|known| known.get_id() == option.get_id() && known.get_help() == option.get_help())
+}
+
+fn row(argument: &Arg) -> String {
+    let short = argument.get_short().map(|letter| format!("-{letter}, "));
+    let mut meaning = Vec::from_iter(argument.get_help().map(ToString::to_string));
+    if argument.get_action().takes_values() {
+        let choices = argument.get_possible_values();
+        let choices: Vec<&str> = choices.iter().map(|choice| choice.get_name()).collect();
+        meaning.extend((!choices.is_empty()).then(|| format!("[one of: {}]", choices.join(", "))));
+        let defaults = argument
+            .get_default_values()
+            .iter()
+            .filter(|value| !value.is_empty());
+        meaning.extend(defaults.map(|value| format!("[default: {}]", value.display())));
+    }
+    meaning.extend(
+        argument
+            .get_env()
+            .map(|name| format!("[variable: {}]", name.display())),
+    );
+    let meaning = meaning
+        .join(" ")
+        .replace('<', "\\<")
+        .replace('*', "\\*")
+        .replace('|', "\\|");
+    format!(
+        "| `{}{argument}` | {meaning} |\n",
+        short.unwrap_or_default()
+    )
+}
+
+/// A table of the arguments that have a description; the usage line shows the others.
+fn table(arguments: &[Arg]) -> String {
+    let described = arguments
+        .iter()
+        .filter(|argument| argument.get_help().is_some());
+    let rows: String = described.map(row).collect();
+    if rows.is_empty() {
+        return rows;
+    }
+    format!("\n| Argument | Meaning |\n| --- | --- |\n{rows}")
+}
+
+fn section(command: &Command, path: &str, shared: &[SharedOptions]) -> String {
+    let level = "#".repeat((1 + path.split(' ').count()).min(4));
+    let about = command
+        .get_about()
+        .map(ToString::to_string)
+        .unwrap_or_default();
+    let mut text = format!("\n{level} {path}\n\n{about}.");
+    if command.has_subcommands() {
+        return format!("{text}\n{}", sections(command, &format!("{path} "), shared));
+    }
+    let (mut own, mut links) = (arguments(command), Vec::new());
+    for SharedOptions { heading, options } in shared {
+        if options.iter().all(|option| has(&own, option)) {
+            own.retain(|argument| !has(options, argument));
+            let name = heading.to_lowercase();
+            links.push(format!("[{name}](#{})", name.replace(' ', "-")));
+        }
+    }
+    if !links.is_empty() {
+        text += &format!(" Takes the {}.", links.join(" and "));
+    }
+    let usage = command.clone().render_usage().to_string();
+    format!(
+        "{text}\n\n`{}`\n{}",
+        usage.trim_start_matches("Usage: "),
+        table(&own)
+    )
+}
+
+fn sections(parent: &Command, prefix: &str, shared: &[SharedOptions]) -> String {
+    let commands = parent
+        .get_subcommands()
+        .filter(|command| command.get_name() != "help");
+    commands
+        .map(|command| section(command, &format!("{prefix}{}", command.get_name()), shared))
+        .collect()
+}
+
+fn reference() -> String {
+    let (settings, mut server) = (options_of::<SettingsArgs>(), options_of::<TargetArgs>());
+    server.retain(|option| !has(&settings, option));
+    let shared = [("Settings options", settings), ("Server options", server)]
+        .map(|(heading, options)| SharedOptions { heading, options });
+    let tables = shared
+        .each_ref()
+        .map(|group| format!("## {}\n{}", group.heading, table(&group.options)));
+    let mut root = Cli::command();
+    root.build();
+    tables.join("\n") + &sections(&root, "", &shared)
+}
+
+#[test]
+#[expect(
+    clippy::disallowed_methods,
+    reason = "a switch of this test, not a setting"
+)]
+fn command_reference_matches_the_commands() {
+    let page = std::fs::read_to_string(PAGE).expect("the page exists");
+    let (introduction, _) = page.split_once(START).expect("the first derived heading");
+    let expected = format!("{introduction}{}", reference());
+    if std::env::var_os("ELACSYM_TEST_WRITE_GOLDEN").is_some() {
+        return std::fs::write(PAGE, expected).expect("the page is written");
+    }
+    assert!(
+        page == expected,
+        "{PAGE} is stale: run `ELACSYM_TEST_WRITE_GOLDEN=1 cargo test -p elacsym --lib reference`"
+    );
+}
