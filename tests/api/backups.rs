@@ -140,7 +140,7 @@ async fn later_backups_copy_only_new_files_and_a_delete_keeps_the_shared_ones() 
 }
 
 #[tokio::test]
-async fn restore_in_place_replaces_a_namespace_of_another_schema_and_no_other() {
+async fn restore_in_place_replaces_a_recreated_namespace_and_spares_its_neighbour() {
     let mut rig = Rig::with(forgetful);
     fill(&rig).await;
     rig.write_to("neighbour", books(0..3, 7)).await;
@@ -171,7 +171,7 @@ async fn restore_in_place_replaces_a_namespace_of_another_schema_and_no_other() 
 }
 
 #[tokio::test]
-async fn any_damaged_or_missing_object_of_a_backup_is_named_and_nothing_is_restored() {
+async fn corrupt_or_missing_backup_object_fails_verify_and_restore_with_its_key() {
     let mut rig = Rig::with(forgetful);
     fill(&rig).await;
     back_up(&rig, "monday").await;

@@ -44,7 +44,7 @@ async fn purge(rig: &Rig, name: &str) {
 }
 
 #[tokio::test]
-async fn branch_and_copy_answer_like_their_source_and_then_go_their_own_way() {
+async fn branch_and_copy_start_equal_to_their_source_and_diverge_independently() {
     for field in ["branch_from_namespace", "copy_from_namespace"] {
         let mut rig = Rig::with(forgetful);
         fill(&rig).await;
@@ -309,7 +309,7 @@ async fn copy_from_another_bucket_includes_its_tail_and_leaves_it_untouched() {
 }
 
 #[tokio::test]
-async fn source_of_the_clients_calls_may_be_bare_or_in_the_field_of_a_write() {
+async fn branch_and_copy_calls_accept_a_bare_or_wrapped_source() {
     let rig = Rig::new();
     rig.write(json!({"upsert_rows": [{"id": 1}]})).await;
     let bare = json!({"source_namespace": "t"});
@@ -324,7 +324,7 @@ async fn source_of_the_clients_calls_may_be_bare_or_in_the_field_of_a_write() {
 }
 
 #[tokio::test]
-async fn copy_is_polled_if_the_client_prefers_that() {
+async fn copy_with_prefer_respond_async_returns_202_and_can_be_polled() {
     let rig = Rig::new();
     fill(&rig).await;
     for (source, expected) in [

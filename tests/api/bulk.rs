@@ -46,7 +46,7 @@ async fn rows(app: &axum::Router) -> Value {
 }
 
 #[tokio::test]
-async fn file_gives_the_same_documents_in_each_form() {
+async fn bulk_load_gives_the_same_documents_in_every_text_format_and_encoding() {
     let documents = [
         json!({"id": 1, "name": "Bolt", "price": 1.5, "sold": true}),
         json!({"id": 2, "name": "Nut", "price": 2.0, "sold": false}),
@@ -100,7 +100,7 @@ async fn file_gives_the_same_documents_in_each_form() {
 }
 
 #[tokio::test]
-async fn numbers_and_dates_of_another_form_are_told_and_read_as_declared() {
+async fn ambiguous_numbers_and_dates_get_a_note_and_load_as_the_declared_type() {
     let ndjson = r#"{"id": 1, "price": "12.5", "on": 45292, "at": 1704067200000}"#;
     let csv = "id,price,on,at\n1,12.5,45292,1704067200000\n";
     let day = "2024-01-01T00:00:00.000000000Z";
@@ -175,7 +175,7 @@ async fn new_namespace_is_searchable_without_a_schema() {
 }
 
 #[tokio::test]
-async fn row_that_does_not_fit_ends_the_load_or_is_passed_over() {
+async fn invalid_row_aborts_the_load_or_is_skipped_according_to_on_error() {
     let lines =
         "{\"id\":1,\"n\":1}\n{\"id\":2,\"n\":\"x\"}\n{\"id\":3,\n\n{\"id\":4,\"n\":4}\n{\"n\":5}\n";
     for on_error in ["", "?on_error=abort"] {
@@ -217,7 +217,7 @@ async fn row_that_does_not_fit_ends_the_load_or_is_passed_over() {
 }
 
 #[tokio::test]
-async fn load_that_broke_off_is_completed_by_the_same_one() {
+async fn interrupted_load_resumes_when_resent_with_its_idempotency_key() {
     // Three pieces.
     let line = |id: u32| format!("{{\"id\":{id},\"t\":\"{}\"}}\n", "x".repeat(2_000));
     let lines: Vec<String> = (0..10_000).map(line).collect();
@@ -309,7 +309,7 @@ async fn large_load_becomes_segments_and_keeps_the_pieces_before_a_bad_row() {
 }
 
 #[tokio::test]
-async fn load_with_many_refusals_is_told_the_same_when_it_is_sent_again() {
+async fn repeated_keyed_load_reports_the_same_count_of_failed_rows() {
     let line = |id: u32| match id % 50 {
         0 => format!("{{\"id\":{id},\"n\":\"x\"}}\n"),
         _ => format!("{{\"id\":{id},\"n\":{id}}}\n"),
@@ -329,7 +329,7 @@ async fn load_with_many_refusals_is_told_the_same_when_it_is_sent_again() {
 }
 
 #[tokio::test]
-async fn wrong_wishes_are_refused_by_name() {
+async fn invalid_load_parameters_and_headers_are_refused_with_the_cause() {
     let app = app(&[]).await;
     for (parameters, headers, status, part) in [
         (
@@ -369,7 +369,7 @@ async fn wrong_wishes_are_refused_by_name() {
 }
 
 #[tokio::test]
-async fn export_of_older_clients_gives_all_documents_by_columns() {
+async fn legacy_export_pages_through_all_documents_in_columns() {
     let app = app(&[]).await;
     let row = |id: u32| match id {
         7 => json!({"id": 7, "vector": [7.0, 0.5]}),
@@ -452,7 +452,7 @@ async fn rows_without_ids_are_numbered_across_batches_in_each_text_format() {
 }
 
 #[tokio::test]
-async fn columns_give_the_same_documents_in_each_encoding_and_are_refused_if_cut() {
+async fn arrow_and_parquet_files_load_the_same_documents_and_fail_if_truncated() {
     let third = json!({
         "id": 3, "text": "a text", "view": "a text", "category": "a text", "raw": "YSB0ZXh0", "vector": [2.0, 0.5],
         "tags": ["tag 0", "tag 1", "tag 2", "tag 3", "tag 4", "tag 5"], "scores": [0, 1], "part.is": true,
@@ -508,7 +508,7 @@ async fn compressed_body_loads_whole_in_frames_of_any_size_and_is_refused_if_cut
 }
 
 #[tokio::test]
-async fn load_on_the_free_tier_is_bounded_by_its_room_and_not_by_its_batch_size() {
+async fn free_tier_load_is_limited_by_max_vectors_and_not_by_max_batch_size() {
     let app = app(&[]).await;
     let tenant = json!({"id": "ns", "quotas": {"tier": "free"}}).to_string();
     assert_eq!(

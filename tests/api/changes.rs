@@ -54,7 +54,7 @@ fn difference(old: &BTreeMap<u64, Value>, new: &BTreeMap<u64, Value>) -> Vec<Val
 }
 
 #[tokio::test]
-async fn feed_equals_the_difference_of_full_reads_across_flushes_merges_loads_and_restores() {
+async fn feed_equals_the_diff_of_full_reads_across_maintenance_loads_and_restores() {
     for seed in 0..8 {
         let entropy = SeededEntropy::new(seed);
         let below = |bound: u64| (entropy.next_u128() % u128::from(bound)) as u64;
@@ -117,7 +117,7 @@ async fn feed_equals_the_difference_of_full_reads_across_flushes_merges_loads_an
 }
 
 #[tokio::test]
-async fn feed_over_many_rows_reports_only_the_changed_ones_after_a_merge() {
+async fn large_feed_reports_only_changed_rows_after_compaction() {
     let rig = Rig::new();
     let rows = |ids: std::ops::Range<u64>, n: u64| {
         Value::from_iter(ids.map(|id| json!({"id": format!("k{id:05}"), "n": n})))

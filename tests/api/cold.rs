@@ -73,7 +73,7 @@ async fn fill(app: &Router) {
 
 #[tokio::test(start_paused = true)]
 #[allow(clippy::disallowed_methods, reason = "the clock that is paused")]
-async fn cold_query_takes_no_more_waves_than_it_must() {
+async fn cold_query_takes_four_round_trips_and_a_warm_query_one() {
     let bucket: Arc<dyn Bucket> = Arc::new(ObjectBucket::memory());
     fill(&server(&bucket, 1)).await;
     let near = json!(["vector", "ANN", vector(77)]);
@@ -131,7 +131,7 @@ async fn warm_up_of_a_namespace_without_files_is_done_at_once() {
 
 #[tokio::test(start_paused = true)]
 #[allow(clippy::disallowed_methods, reason = "the clock that is paused")]
-async fn query_after_a_warm_up_asks_only_whether_the_state_is_the_newest() {
+async fn query_after_a_warm_up_makes_only_one_store_read() {
     let bucket: Arc<dyn Bucket> = Arc::new(ObjectBucket::memory());
     fill(&server(&bucket, 1)).await;
     let app = server(&bucket, 2);
@@ -204,7 +204,7 @@ fn files(folder: &Path) -> Vec<PathBuf> {
 }
 
 #[tokio::test]
-async fn query_is_right_whatever_becomes_of_the_cache_folder() {
+async fn query_results_survive_a_corrupt_truncated_or_deleted_disk_cache() {
     let bucket: Arc<dyn Bucket> = Arc::new(ObjectBucket::memory());
     fill(&server_with(&bucket, 1, 0, None)).await;
     let query = |n: u64| {

@@ -86,7 +86,7 @@ fn export_is_imported_again_as_the_same_documents() {
 }
 
 #[test]
-fn files_folders_and_patterns_are_imported_and_wrong_ones_named() {
+fn import_accepts_folders_and_globs_and_reports_invalid_inputs() {
     let dir = tempfile::tempdir().expect("a folder");
     let dir = dir.path();
     std::fs::create_dir(dir.join("data")).expect("a folder");

@@ -38,7 +38,7 @@ async fn root_sends_browsers_to_the_console_and_programs_to_the_api() {
 }
 
 #[tokio::test]
-async fn files_need_no_key_carry_the_policy_and_are_revalidated() {
+async fn console_files_need_no_key_and_carry_csp_and_etag_headers() {
     let app = app(&[DIGEST]).await;
     for (path, kind) in [
         ("/console", "text/html"),

@@ -136,7 +136,7 @@ async fn patch_of_attributes_keeps_the_vector_and_fails_for_an_unknown_id() {
 }
 
 #[tokio::test]
-async fn patch_of_a_vector_is_one_step_that_no_reader_misses() {
+async fn vector_patch_is_atomic_for_concurrent_readers() {
     let mut rig = three().await;
     let reader = rig.another();
     let patches = async {
@@ -230,7 +230,7 @@ async fn restore_brings_back_the_same_vector_and_attributes() {
 }
 
 #[tokio::test]
-async fn compact_purges_soft_deletes_whatever_the_thresholds_and_restore_then_says_so() {
+async fn compact_purges_all_soft_deletes_and_restore_reports_the_purge() {
     let rig = three().await;
     rig.post("documents/1/soft-delete").await;
     rig.post("flush").await;
@@ -374,7 +374,7 @@ async fn batch_with_a_malformed_operation_changes_nothing() {
 }
 
 #[tokio::test]
-async fn idempotency_key_covers_the_address_of_a_document() {
+async fn idempotency_key_reused_for_another_document_path_is_refused() {
     let rig = three().await;
     let mut statuses = Vec::new();
     for id in [1, 1, 2] {
@@ -425,7 +425,7 @@ async fn ordinary_writes_take_a_soft_deleted_document_for_missing() {
 }
 
 #[tokio::test]
-async fn delete_by_filter_removes_and_counts_soft_deleted_matches_that_a_patch_by_filter_skips() {
+async fn soft_deleted_rows_match_delete_by_filter_but_not_patch_by_filter() {
     for is_flushed in [false, true] {
         let rig = three().await;
         for id in [1, 3] {

@@ -34,7 +34,7 @@ async fn estimate(rig: &Rig, limit: u64, filters: Value) -> Value {
 }
 
 #[tokio::test]
-async fn estimate_has_its_fields_at_both_addresses_and_reads_nothing() {
+async fn estimate_returns_its_fields_on_both_routes_without_store_requests() {
     let rig = small().await;
     rig.post("flush").await;
     let before = rig.store.snapshot();
@@ -61,7 +61,7 @@ async fn estimate_has_its_fields_at_both_addresses_and_reads_nothing() {
 }
 
 #[tokio::test]
-async fn cost_weighs_limit_filter_overfetch_and_size() {
+async fn estimated_cost_grows_with_the_limit_and_with_a_filter() {
     let rig = small().await;
     for (limit, filters, cost) in [
         (500, Value::Null, 0.15),

@@ -9,7 +9,7 @@ use super::rig::{Rig, START, WRITE, assert_includes};
 use super::{request, send};
 
 #[tokio::test]
-async fn document_is_hidden_from_the_second_it_expires_wherever_it_lies() {
+async fn document_is_hidden_exactly_at_its_expiry_in_tail_and_segments() {
     for place in ["tail", "flush", "compact"] {
         let mut rig = Rig::new();
         let rows = json!([
@@ -43,7 +43,7 @@ async fn document_is_hidden_from_the_second_it_expires_wherever_it_lies() {
 }
 
 #[tokio::test]
-async fn ttl_applies_on_every_way_in() {
+async fn ttl_applies_on_every_write_route() {
     let rig = Rig::new();
     rig.write(json!({"upsert_rows": [{"id": 1}, {"id": 2}, {"id": 3}]}))
         .await;
@@ -111,7 +111,7 @@ async fn ttl_of_an_existing_document_can_be_set_kept_and_removed() {
 }
 
 #[tokio::test]
-async fn expiry_that_is_ambiguous_is_refused_with_its_cause() {
+async fn invalid_expiry_is_refused_with_its_cause() {
     let rig = Rig::new();
     for (row, part) in [
         (json!({"id": 1, "$ttl_seconds": 0}), "seconds above 0"),
@@ -195,7 +195,7 @@ async fn expire_of_ten_rows_in_a_million_reads_less_than_a_megabyte() {
 }
 
 #[tokio::test]
-async fn compaction_purges_only_what_expired_an_hour_ago() {
+async fn compaction_purges_expired_documents_only_after_the_grace_period() {
     let rig = Rig::new();
     rig.write(json!({"upsert_rows": [{"id": 1, "$ttl_seconds": 1}, {"id": 2, "$ttl_seconds": 2}, {"id": 3}]})).await;
     rig.clock.advance_ms(3_601_000);

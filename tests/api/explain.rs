@@ -6,7 +6,7 @@ use super::rig::{Rig, assert_includes, ids};
 use super::text::Rng;
 
 #[tokio::test]
-async fn explanation_names_score_metric_conditions_and_work_in_fields_and_in_a_sentence() {
+async fn explanation_reports_score_metric_filter_conditions_and_a_summary() {
     let mut rig = Rig::new();
     let rows = json!([
         {"id": 1, "vector": [1, 0], "category": "tech", "year": 2019, "open": true},

@@ -14,7 +14,7 @@ async fn post(app: &axum::Router, path: &str, body: &Value) -> Value {
 }
 
 #[tokio::test]
-async fn filter_that_cannot_be_answered_is_refused_with_status_and_words() {
+async fn invalid_filter_is_refused_with_its_status_and_message() {
     let app = app(&[]).await;
     let schema = json!({
         "s": {"type": "string", "regex": true, "filterable": true},

@@ -61,7 +61,7 @@ async fn hostile_request_gets_a_clear_answer_in_time_and_changes_nothing() {
 
 /// A score is always representable in JSON.
 #[tokio::test]
-async fn score_of_extreme_numbers_is_a_number() {
+async fn scores_of_extreme_values_are_finite_and_sorted() {
     let app = app(&[]).await;
     let rows = [f64::MAX, f64::MIN_POSITIVE, 0.0, -f64::MAX];
     let rows: Vec<Value> = rows
@@ -106,7 +106,7 @@ async fn score_of_extreme_numbers_is_a_number() {
 }
 
 #[tokio::test]
-async fn gzip_that_swells_is_cut_off_wherever_it_is_sent() {
+async fn gzip_bomb_is_refused_on_write_query_and_schema_routes() {
     let app = app(&[]).await;
     let spaces = gzip(&vec![b' '; 32 << 20]);
     // Only one layer is decompressed, so a doubly compressed body is invalid JSON.

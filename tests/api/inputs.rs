@@ -72,7 +72,7 @@ async fn bring(app: &axum::Router, way: Option<&str>) {
 }
 
 #[tokio::test]
-async fn other_slips_are_refused_by_their_cause() {
+async fn common_type_and_syntax_mistakes_are_refused_with_their_cause() {
     let app = app(&[]).await;
     post(
         &app,
@@ -135,7 +135,7 @@ async fn other_slips_are_refused_by_their_cause() {
 }
 
 #[tokio::test]
-async fn schema_that_a_namespace_tells_is_taken_by_another() {
+async fn returned_schema_round_trips_into_a_new_namespace() {
     let app = app(&[]).await;
     let schema = json!({
         "id": "string", "s": "string", "i": "int", "u": "uint", "f": "float", "x": "uuid", "d": "datetime", "b": "bool",
@@ -181,7 +181,7 @@ async fn schema_that_a_namespace_tells_is_taken_by_another() {
 }
 
 #[tokio::test]
-async fn name_of_another_engine_is_answered_with_the_form_of_this_one() {
+async fn field_name_of_another_engine_gets_a_did_you_mean_suggestion() {
     let app = app(&[]).await;
     post(&app, WRITE, &json!({"upsert_rows": [{"id": 1}]})).await;
     for (query, unknown, form) in [
@@ -257,7 +257,7 @@ async fn name_of_another_engine_is_answered_with_the_form_of_this_one() {
 }
 
 #[tokio::test]
-async fn offset_beside_queries_needs_no_limit() {
+async fn offset_of_a_fused_multi_query_needs_no_limit() {
     let app = app(&[]).await;
     post(
         &app,

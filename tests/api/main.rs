@@ -115,7 +115,7 @@ fn request(method: &str, path: &str, body: impl Into<Body>) -> Request<Body> {
 }
 
 #[tokio::test]
-async fn cases_answer_as_written() {
+async fn requests_in_cases_json_get_their_expected_responses() {
     let app = app(&[]).await;
     let cases: Vec<Value> = serde_json::from_str(include_str!("cases.json")).expect("cases");
     assert!(!cases.is_empty());
@@ -141,7 +141,7 @@ async fn cases_answer_as_written() {
 }
 
 #[tokio::test]
-async fn routes_without_a_right_key_are_closed_but_probes() {
+async fn routes_need_a_valid_key_except_health_checks_and_metrics() {
     let app = app(&[DIGEST]).await;
     let closed = [
         ("GET", "/v1/namespaces"),
@@ -246,7 +246,7 @@ async fn bodies_over_limits_or_badly_encoded_are_refused() {
 }
 
 #[tokio::test]
-async fn answer_is_compressed_only_if_asked_and_not_small() {
+async fn response_is_compressed_only_if_gzip_is_accepted_and_it_is_large() {
     let app = app(&[]).await;
     for (path, accept, encoding) in [
         ("/metrics", "identity", None),
@@ -263,7 +263,7 @@ async fn answer_is_compressed_only_if_asked_and_not_small() {
 }
 
 #[tokio::test]
-async fn wrong_method_names_the_right_ones() {
+async fn unsupported_method_gets_405_with_an_allow_header() {
     let app = app(&[]).await;
     let (status, head, answer) = send(&app, request("PUT", "/v2/namespaces/a", "")).await;
     assert_eq!(status, StatusCode::METHOD_NOT_ALLOWED);
@@ -273,7 +273,7 @@ async fn wrong_method_names_the_right_ones() {
 }
 
 #[tokio::test]
-async fn merge_that_takes_longer_than_its_request_waits_is_asked_about_until_it_has_ended() {
+async fn compaction_that_outlasts_wait_ms_returns_202_and_can_be_polled() {
     let app = app(&[]).await;
     let rows = json!({"upsert_rows": [{"id": 1}]});
     let write = request("POST", "/v2/namespaces/m", rows.to_string());

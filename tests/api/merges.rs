@@ -48,7 +48,7 @@ async fn diverge(rig: &Rig) {
 }
 
 #[tokio::test]
-async fn each_rule_settles_the_same_conflicts_in_the_tail_after_a_flush_and_after_a_merge() {
+async fn conflict_rules_give_the_same_merge_in_tail_flushed_and_compacted_data() {
     let agreed = [(0, "base"), (1, "b"), (3, "b"), (4, "t"), (5, "both")];
     for (rule, settled) in [
         ("theirs", [(7, "b"), (8, "b"), (10, "b")]),

@@ -10,7 +10,7 @@ use super::{app, request, send};
 const COPY: &str = "docs/openapi.json";
 
 #[tokio::test]
-async fn description_served_is_the_one_checked_in() {
+async fn served_openapi_document_equals_the_checked_in_copy() {
     let copy = std::fs::read_to_string(COPY).expect("the copy is readable");
     let app = app(&[super::DIGEST]).await;
     let (status, _, served) = send(&app, request("GET", "/openapi.json", "")).await;
@@ -141,7 +141,7 @@ fn operation<'a>(root: &'a Value, method: &str, path: &str) -> Option<(&'a str, 
 }
 
 #[tokio::test]
-async fn requests_and_answers_of_all_cases_are_as_described() {
+async fn requests_and_responses_of_all_cases_conform_to_the_openapi_document() {
     let root: Value = serde_json::from_str(include_str!("../../docs/openapi.json")).expect("JSON");
     let cases: Vec<Value> = serde_json::from_str(include_str!("cases.json")).expect("cases");
     let app = app(&[]).await;
@@ -182,7 +182,7 @@ async fn requests_and_answers_of_all_cases_are_as_described() {
 }
 
 #[test]
-fn values_other_than_described_are_told() {
+fn schema_checker_reports_nonconforming_values() {
     let root = json!({});
     let schema = json!({
         "type": "object", "required": ["a"], "additionalProperties": false,

@@ -400,7 +400,7 @@ impl History {
 }
 
 #[tokio::test]
-async fn documents_give_the_same_answers_wherever_they_lie() {
+async fn query_results_are_independent_of_flushes_restarts_and_compactions() {
     if let Some(number) = setting("ELACSYM_TEST_PLACES_SEED") {
         return History::play(number, true).await;
     }

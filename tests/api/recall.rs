@@ -92,7 +92,7 @@ impl Sample {
 }
 
 #[tokio::test]
-async fn search_finds_the_share_of_the_nearest_that_it_is_to_find_at_any_size() {
+async fn recall_meets_its_target_across_sizes_and_dimensions() {
     for (rows, dims) in [(5_000, 32), (20_000, 32), (5_000, 128), (1_200, 768)] {
         for (shape, make) in [
             (
@@ -119,7 +119,7 @@ async fn search_finds_the_share_of_the_nearest_that_it_is_to_find_at_any_size() 
 
 /// A sentinel value, a broken embedding or an unnormalised vector affects only its own row.
 #[tokio::test]
-async fn search_finds_the_nearest_whatever_the_length_of_other_vectors() {
+async fn recall_holds_despite_vectors_with_outlier_norms() {
     const DIMS: usize = 32;
     const ROWS: usize = 5_000;
     let scaled = |one_in: usize, by: f32| {
@@ -174,7 +174,7 @@ fn dists(answer: &Value) -> Vec<(u64, f64)> {
 
 /// Distances whose squares and products overflow `f32`.
 #[tokio::test]
-async fn distances_of_enormous_vectors_are_numbers_in_their_order_wherever_the_rows_lie() {
+async fn distances_that_overflow_f32_are_accurate_and_ordered_in_tail_and_segments() {
     // Arranged so that ordering by id would be detected.
     let rows = [
         [3e20, 0.0],
@@ -244,7 +244,7 @@ async fn distances_of_enormous_vectors_are_numbers_in_their_order_wherever_the_r
 
 /// Vectors of every element type are compared with a query that fits only in `f32`.
 #[tokio::test]
-async fn products_beyond_f32_of_short_vectors_are_numbers_in_their_order() {
+async fn dot_products_that_overflow_f32_are_ordered_for_every_element_type() {
     for kind in ["[2]f32", "[2]f16", "[2]i8"] {
         let app = app(&[]).await;
         let body = json!({
@@ -265,7 +265,7 @@ async fn products_beyond_f32_of_short_vectors_are_numbers_in_their_order() {
 
 /// Segment codes cannot represent such norms.
 #[tokio::test]
-async fn enormous_vectors_among_many_are_found_in_the_order_of_their_distances() {
+async fn huge_vectors_in_an_index_are_found_in_distance_order() {
     const DIMS: usize = 32;
     let mut vectors = mixture::clustered(5_000, DIMS, 5);
     let mut query = vec![0.0; DIMS];

@@ -119,8 +119,8 @@ async fn cranfield(folder: &Path, search: &Value, worded: fn(&str) -> String) ->
 }
 
 #[tokio::test]
-async fn questions_about_cranfield_abstracts_find_what_was_judged_relevant() {
-    let test = "questions_about_cranfield_abstracts_find_what_was_judged_relevant";
+async fn cranfield_queries_meet_ndcg_and_recall_thresholds() {
+    let test = "cranfield_queries_meet_ndcg_and_recall_thresholds";
     let Some(folder) = data(test, "ELACSYM_DATA_CRANFIELD") else {
         return;
     };
@@ -141,8 +141,8 @@ async fn questions_about_cranfield_abstracts_find_what_was_judged_relevant() {
 }
 
 #[tokio::test]
-async fn cranfield_in_the_words_of_its_reference_scores_as_the_reference() {
-    let test = "cranfield_in_the_words_of_its_reference_scores_as_the_reference";
+async fn cranfield_scores_match_the_reference_under_its_tokenization() {
+    let test = "cranfield_scores_match_the_reference_under_its_tokenization";
     let Some(folder) = data(test, "ELACSYM_DATA_CRANFIELD") else {
         return;
     };
@@ -247,8 +247,8 @@ fn words(sentence: &Value) -> (Vec<String>, &'static str) {
 }
 
 #[tokio::test]
-async fn phrases_beginnings_and_plain_letters_select_their_sentence_in_every_language() {
-    let test = "phrases_beginnings_and_plain_letters_select_their_sentence_in_every_language";
+async fn phrase_prefix_and_ascii_folded_filters_match_in_every_language() {
+    let test = "phrase_prefix_and_ascii_folded_filters_match_in_every_language";
     let Some(folder) = data(test, "ELACSYM_DATA_SENTENCES") else {
         return;
     };

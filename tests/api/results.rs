@@ -61,7 +61,7 @@ async fn queries_that_share_a_fingerprint_do_not_share_a_result() {
 }
 
 #[tokio::test]
-async fn cached_result_ends_with_a_write_on_any_server_an_expiry_or_the_namespace() {
+async fn cached_result_is_invalidated_by_a_write_an_expiry_or_a_namespace_delete() {
     let mut rig = filled(1 << 20).await;
     let (other, query) = (rig.another(), json!({"rank_by": ["id", "asc"], "limit": 1}));
     let expect = async |first: u64| {

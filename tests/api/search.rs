@@ -47,7 +47,7 @@ async fn expect(cases: &[(&str, &[u64])]) {
 }
 
 #[tokio::test]
-async fn examples_of_tantivys_documentation_mean_the_same() {
+async fn tantivy_query_syntax_examples_match_the_expected_documents() {
     expect(&[
         ("Barack Obama", &[1, 2, 3]),
         ("body:Barack Obama", &[1, 2, 3]),
@@ -128,7 +128,7 @@ async fn boosts_field_weights_and_optional_clauses_decide_the_order() {
 }
 
 #[tokio::test]
-async fn conditions_narrow_the_words_beside_them_and_read_values_as_typed() {
+async fn attribute_conditions_filter_the_search_and_parse_values_by_type() {
     expect(&[
         ("wolf price:<10", &[5]),
         ("wolf OR price:<10", &[1, 3, 4, 5]),
@@ -177,7 +177,7 @@ async fn punctuation_that_is_not_meant_as_syntax_is_searched_as_text() {
 }
 
 #[tokio::test]
-async fn reply_shows_how_the_text_was_understood() {
+async fn response_reports_the_parsed_search_and_its_warnings() {
     let rig = shelf().await;
     let text = "\"Big wolf\" +apple -fruit title:zebra^2 price:<10 size:xl made:soon";
     let answer = rig
@@ -241,7 +241,7 @@ async fn search_combines_with_filters_highlights_aggregates_cursors_and_fusion()
 }
 
 #[tokio::test]
-async fn word_that_no_visible_document_has_is_corrected_and_no_other() {
+async fn typo_correction_applies_only_to_words_in_no_visible_document() {
     let mut rig = Rig::new();
     let texts = [
         "fishing boats",
@@ -406,8 +406,8 @@ async fn ten_thousand_random_strings_are_never_an_error() {
 }
 
 #[tokio::test]
-async fn real_queries_are_never_an_error_and_typos_in_them_are_found() {
-    let test = "real_queries_are_never_an_error_and_typos_in_them_are_found";
+async fn real_queries_never_fail_and_their_typos_are_corrected() {
+    let test = "real_queries_never_fail_and_their_typos_are_corrected";
     let (Some(cranfield), Some(paragraphs)) = (
         data(test, "ELACSYM_DATA_CRANFIELD"),
         data(test, "ELACSYM_DATA_PARAGRAPHS"),

@@ -9,7 +9,7 @@ use super::branches::{books, compact, fill};
 use super::rig::{QUERY, Rig, assert_includes, forgetful, ids};
 
 #[tokio::test]
-async fn snapshot_outlives_merges_and_the_log_and_its_files_go_with_it() {
+async fn snapshot_survives_compaction_and_gc_and_its_delete_frees_its_files() {
     let mut rig = Rig::with(forgetful);
     fill(&rig).await;
     let then = rig.documents("t").await;
@@ -154,7 +154,7 @@ async fn as_of_a_time_reads_the_last_commit_at_or_before_it() {
 }
 
 #[tokio::test]
-async fn state_out_of_reach_names_the_oldest_that_can_be_read() {
+async fn as_of_beyond_retention_reports_the_oldest_readable_seq() {
     let mut rig = Rig::with(forgetful);
     for edition in 0..6 {
         rig.write(books(0..5, edition)).await;
@@ -180,7 +180,7 @@ async fn state_out_of_reach_names_the_oldest_that_can_be_read() {
 }
 
 #[tokio::test]
-async fn points_that_name_their_namespace_are_gone_once_it_is_created_again() {
+async fn as_of_position_or_time_of_an_earlier_incarnation_returns_410() {
     let rig = Rig::new();
     rig.write(books(0..3, 1)).await;
     let position = rig.query(json!({"since": {"seq": 0}})).await["next_since"].take();

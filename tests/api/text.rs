@@ -111,7 +111,7 @@ fn assert_first(found: &[(u64, f64)], expected: &BTreeMap<u64, f64>, limit: usiz
 }
 
 #[tokio::test]
-async fn scores_are_those_of_the_formula_whatever_was_written_and_wherever_it_lies() {
+async fn bm25_scores_match_brute_force_across_writes_flushes_and_compaction() {
     let app = app(&[]).await;
     let mut chance = Rng(7);
     let mut documents: BTreeMap<u64, String> = BTreeMap::new();
@@ -189,7 +189,7 @@ async fn scores_are_those_of_the_formula_whatever_was_written_and_wherever_it_li
 }
 
 #[tokio::test]
-async fn rows_that_score_alike_come_by_their_ids_wherever_they_lie() {
+async fn score_ties_are_ordered_by_id_in_tail_and_segments() {
     let app = app(&[]).await;
     let schema = json!({"x": {"type": "string", "full_text_search": true}});
     // The highest ids are written first.
@@ -308,7 +308,7 @@ async fn filters_on_tokens_find_sets_sequences_and_prefixes_in_the_tail_and_in_s
 }
 
 #[tokio::test]
-async fn settings_of_search_change_in_place_and_answers_follow_at_once() {
+async fn changed_full_text_settings_apply_to_queries_immediately() {
     let app = app(&[]).await;
     let rows = json!([{"id": 1, "x": "running shoes"}, {"id": 2, "x": "The run"}]);
     ask(
@@ -353,7 +353,7 @@ async fn settings_of_search_change_in_place_and_answers_follow_at_once() {
 }
 
 #[tokio::test]
-async fn highlights_show_the_fragments_that_say_most_and_where_they_lie() {
+async fn highlights_return_the_best_fragments_and_their_offsets() {
     let app = app(&[]).await;
     let rows = json!([
         {"id": 1, "x": "🐡 Red fox.\nThe fox runs, a fox indeed.\n\nA bird flies.", "l": ["Next bird.", "More fox."]},
@@ -432,7 +432,7 @@ async fn fuzzy_filters_find_text_a_few_edits_away() {
 }
 
 #[tokio::test]
-async fn hybrid_searches_fuse_both_sides_and_rows_tell_how_they_came() {
+async fn hybrid_search_fuses_both_rankings() {
     let app = app(&[]).await;
     let row = |id: u64, text: &str, vector: [f32; 2]| json!({"id": id, "x": text, "n": id, "vector": vector});
     let rows = [
@@ -482,7 +482,7 @@ async fn hybrid_searches_fuse_both_sides_and_rows_tell_how_they_came() {
 
 /// `refusals.json` lists a request, status and message fragment for every full-text search error.
 #[tokio::test]
-async fn what_makes_no_sense_for_text_is_refused_with_the_reason() {
+async fn invalid_full_text_queries_and_schemas_are_refused_with_the_cause() {
     let app = app(&[]).await;
     let schema = json!({
         "x": {"type": "string", "full_text_search": true},

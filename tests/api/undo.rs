@@ -62,7 +62,7 @@ impl Editors {
 }
 
 #[tokio::test]
-async fn history_tells_who_wrote_a_document_when_and_what_it_was() {
+async fn history_lists_the_author_time_and_content_of_each_version() {
     let mut rig = Rig::with(|options| options.history_ms = u64::MAX);
     let editors = Editors::of(&rig);
     for (key, path, body) in [
@@ -107,7 +107,7 @@ async fn history_tells_who_wrote_a_document_when_and_what_it_was() {
 }
 
 #[tokio::test]
-async fn undo_of_a_key_keeps_later_work_of_others_in_the_tail_after_a_flush_and_after_a_merge() {
+async fn undo_by_key_keeps_later_writes_of_others_in_tail_and_segments() {
     for step in [None, Some("flush"), Some("compact")] {
         let mut rig =
             Rig::with(|options| (options.history_ms, options.rotation.slots_max) = (u64::MAX, 3));
@@ -236,7 +236,7 @@ async fn undo_under_writes_of_another_server_loses_none_of_them() {
 }
 
 #[tokio::test]
-async fn undo_out_of_reach_names_the_cause_and_changes_nothing() {
+async fn invalid_or_unretained_undo_range_reports_the_cause() {
     let mut rig = Rig::with(forgetful);
     for n in 0..6 {
         rig.write(json!({"upsert_rows": [{"id": 1, "n": n}]})).await;
@@ -286,10 +286,10 @@ async fn undo_out_of_reach_names_the_cause_and_changes_nothing() {
     clippy::disallowed_methods,
     reason = "the folder of test data comes from the environment"
 )]
-async fn day_of_the_tate_catalogue_is_as_if_one_of_three_keys_had_never_written() {
+async fn undo_of_one_key_on_the_tate_catalogue_equals_a_control_without_its_writes() {
     let Ok(folder) = std::env::var("ELACSYM_DATA_TATE") else {
         return println!(
-            "SKIPPED day_of_the_tate_catalogue_is_as_if_one_of_three_keys_had_never_written: ELACSYM_DATA_TATE unset"
+            "SKIPPED undo_of_one_key_on_the_tate_catalogue_equals_a_control_without_its_writes: ELACSYM_DATA_TATE unset"
         );
     };
     let file = std::fs::File::open(format!("{folder}/docs.ndjson.gz")).expect("the catalogue");

@@ -204,7 +204,7 @@ async fn query_explain_returns_the_same_results_each_with_an_explanation() {
 }
 
 #[tokio::test]
-async fn hybrid_query_at_the_ends_of_alpha_equals_the_pure_queries() {
+async fn hybrid_query_with_alpha_0_or_1_equals_the_text_or_vector_query() {
     let rig = library().await;
     let query = |alpha: f64| json!({"vector": [1, 0], "text_query": "paintings", "limit": 3, "alpha": alpha});
     rig.refused(

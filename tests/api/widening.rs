@@ -18,7 +18,7 @@ async fn load(rig: &Rig, parameters: &str, body: &str) -> (u16, Value) {
 }
 
 #[tokio::test]
-async fn fraction_is_refused_with_the_schema_change_that_admits_it_and_keeps_all_values() {
+async fn fraction_for_an_int_suggests_a_widening_that_keeps_all_values() {
     let mut rig = Rig::new();
     let rows = json!([{"id": 1, "price": 10, "l": [1, 2], "o": [{"k": 1}]}, {"id": 2, "l": []}, {"id": 3, "price": -(1_i64 << 53)}]);
     rig.write(
@@ -114,7 +114,7 @@ async fn widening_that_would_change_a_value_or_exceed_a_commit_is_refused() {
 }
 
 #[tokio::test]
-async fn past_states_feeds_history_and_undo_cross_a_widening_and_merges_are_refused() {
+async fn as_of_feeds_and_undo_span_a_widening_but_merge_needs_both_sides_widened() {
     let rig = Rig::new();
     let before = json!([{"id": 1, "price": 10}, {"id": 2, "price": 20}, {"id": 3}]);
     rig.write(json!({"upsert_rows": before})).await;
@@ -194,7 +194,7 @@ async fn import_widens_an_integer_unless_it_declares_one() {
 }
 
 #[tokio::test]
-async fn import_widens_for_no_invalid_or_ambiguous_row_and_rounds_no_integer() {
+async fn import_never_widens_for_an_invalid_row_or_rounds_an_integer() {
     let rig = Rig::new();
     rig.write(json!({"upsert_rows": [{"id": 1, "a": 10, "t": "x"}]}))
         .await;

@@ -118,7 +118,7 @@ async fn word_is_found_in_each_of_its_spellings() {
 }
 
 #[tokio::test]
-async fn text_without_spaces_is_found_by_its_letters_in_their_order() {
+async fn cjk_and_thai_text_matches_by_character_sequence() {
     let texts = [
         "我在北京大学学习",
         "东京塔很高",
@@ -166,7 +166,7 @@ async fn text_without_spaces_is_found_by_its_letters_in_their_order() {
 }
 
 #[tokio::test]
-async fn highlights_lie_where_the_words_stand_in_the_text_as_written() {
+async fn highlight_offsets_refer_to_the_original_unnormalised_text() {
     let texts = [
         "我在北京大学学习。很好",
         "À l’e\u{301}cole, un cafe\u{301}",
@@ -322,7 +322,7 @@ impl TokenFilter {
 }
 
 #[tokio::test]
-async fn filters_on_tokens_answer_by_their_definition_wherever_documents_lie() {
+async fn token_filters_match_a_reference_model_in_tail_and_segments() {
     const WORDS: [&str; 6] = ["sea", "river", "salt", "seal", "riverbed", "boat"];
     let mut chance = Rng(11);
     let texts: Vec<Vec<Vec<&str>>> = (0..60)
@@ -375,7 +375,7 @@ async fn filters_on_tokens_answer_by_their_definition_wherever_documents_lie() {
 }
 
 #[tokio::test]
-async fn writes_by_filter_take_the_rows_that_have_any_of_the_words() {
+async fn contains_any_token_works_in_patch_conditions_and_delete_by_filter() {
     for place in PLACES {
         for any in [
             json!(["x", "ContainsAnyToken", "sea river"]),

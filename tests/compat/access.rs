@@ -106,7 +106,7 @@ pub(crate) fn creator(limit: NamespaceLimit) -> CreatorRecord {
 
 /// A changed key would lift every limit, open every closed name, or show a tenant the backups of the last one.
 #[test]
-fn keys_of_creators_and_of_closed_and_retired_names_stay() {
+fn object_keys_of_creators_and_closed_and_retired_names_are_stable() {
     // The BLAKE3 test vector of the empty input.
     assert_eq!(
         creator_prefix(""),

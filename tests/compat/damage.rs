@@ -19,7 +19,7 @@ pub(crate) fn refusal(golden: &Golden, bytes: &[u8], damage: &str) -> Error {
 }
 
 #[test]
-fn damage_any_flipped_bit_or_byte_is_corrupted() {
+fn any_flipped_bit_or_byte_is_reported_as_corrupt() {
     for golden in GOLDENS {
         let good = golden.read();
         for at in 0..good.len() {
@@ -41,7 +41,7 @@ fn damage_any_flipped_bit_or_byte_is_corrupted() {
 }
 
 #[test]
-fn damage_any_truncation_is_corrupted() {
+fn any_truncation_is_reported_as_corrupt() {
     for golden in GOLDENS {
         let good = golden.read();
         for length in 0..good.len() {
@@ -52,7 +52,7 @@ fn damage_any_truncation_is_corrupted() {
 }
 
 #[test]
-fn damage_appended_byte_is_corrupted() {
+fn appended_byte_is_reported_as_corrupt() {
     for golden in GOLDENS {
         let mut bad = golden.read();
         bad.push(0);
@@ -63,7 +63,7 @@ fn damage_appended_byte_is_corrupted() {
 
 /// An anchor check reads only the header, so the header must be verifiable alone.
 #[test]
-fn damage_flipped_byte_in_a_slot_header_read_alone_is_corrupted() {
+fn flipped_byte_in_a_slot_header_is_detected_without_the_body() {
     for golden in GOLDENS.iter().filter(|golden| golden.is_slot()) {
         let good = golden.read();
         assert!(wal::decode_header("slot", &good[..wal::HEADER_BYTES]).is_ok());
@@ -79,7 +79,7 @@ fn damage_flipped_byte_in_a_slot_header_read_alone_is_corrupted() {
 
 /// An object is never decoded as another kind, even with valid checksums.
 #[test]
-fn damage_object_of_another_kind_is_refused() {
+fn object_of_another_kind_is_reported_as_corrupt() {
     for golden in GOLDENS {
         for other in GOLDENS.iter().filter(|other| !other.is_of_kind_of(golden)) {
             let damage = format!("the bytes of {}", other.object);

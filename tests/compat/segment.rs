@@ -254,7 +254,7 @@ pub(crate) fn is_whole(sums: &BlockSums, file: &[u8]) -> bool {
 
 /// Every flipped byte and every truncation of either file is detected.
 #[test]
-fn segment_golden_with_any_damage_is_told() {
+fn any_corruption_of_the_golden_segment_is_detected() {
     let files = Files::golden();
     let footer = files.footer();
     let offset = files.footer.offset as usize;

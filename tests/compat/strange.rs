@@ -149,7 +149,7 @@ fn assert_unknown(golden: &Golden, bytes: &[u8], what: &str) {
 }
 
 #[test]
-fn strange_level_is_an_unknown_format() {
+fn unsupported_format_level_is_an_unknown_format() {
     for golden in GOLDENS {
         for level in [0_u16, 1, 2, 3, u16::MAX] {
             let mut bytes = golden.read();
@@ -167,7 +167,7 @@ fn strange_level_is_an_unknown_format() {
 }
 
 #[test]
-fn strange_flag_is_an_unknown_format() {
+fn unrecognised_header_flag_is_an_unknown_format() {
     for golden in GOLDENS {
         for flag in (0..32).map(|bit| 1_u32 << bit) {
             let mut bytes = golden.read();
@@ -179,7 +179,7 @@ fn strange_flag_is_an_unknown_format() {
 }
 
 #[test]
-fn strange_entry_kind_is_an_unknown_format() {
+fn unrecognised_entry_kind_is_an_unknown_format() {
     for golden in GOLDENS.iter().filter(|golden| golden.is_slot()) {
         for kind in [0_u16, 16, 22, 255, u16::MAX] {
             let mut bytes = golden.read();
@@ -191,7 +191,7 @@ fn strange_entry_kind_is_an_unknown_format() {
 }
 
 #[test]
-fn strange_frames_stored_raw_decode_to_the_same_slot() {
+fn uncompressed_frames_decode_to_the_same_slot() {
     for golden in GOLDENS.iter().filter(|golden| golden.is_slot()) {
         let slot = golden.read();
         let raw = with_body(&slot, &stored_raw(&frames(&slot[wal::HEADER_BYTES..])));
@@ -206,7 +206,7 @@ fn strange_frames_stored_raw_decode_to_the_same_slot() {
 
 /// A crafted body may decode to anything, but must not crash the process.
 #[test]
-fn strange_body_with_right_checksums_does_not_panic() {
+fn corrupt_body_with_valid_checksums_does_not_panic() {
     let mut panics = Vec::new();
     for golden in GOLDENS.iter().filter(|golden| golden.is_slot()) {
         let slot = golden.read();
@@ -228,7 +228,7 @@ fn strange_body_with_right_checksums_does_not_panic() {
 }
 
 #[test]
-fn strange_reserved_byte_of_a_header_is_an_unknown_format() {
+fn nonzero_reserved_header_byte_is_an_unknown_format() {
     for golden in GOLDENS {
         let reserved: Vec<usize> = match golden.object {
             "slot-linked" => (52..56).chain(120..124).collect(),
@@ -307,7 +307,7 @@ fn with_unknown_field(value: &Value, out: &mut Vec<Value>, place: &dyn Fn(Value)
 }
 
 #[test]
-fn strange_field_at_any_depth_is_named() {
+fn unknown_json_field_at_any_depth_is_named_in_the_error() {
     let mut n_cases = 0;
     for golden in GOLDENS.iter().filter(|golden| golden.has_json()) {
         let value: Value = serde_json::from_str(&json_of(golden)).expect("it is JSON");
@@ -324,7 +324,7 @@ fn strange_field_at_any_depth_is_named() {
 }
 
 #[test]
-fn strange_spelling_of_the_same_value_is_corrupted() {
+fn non_canonical_json_is_reported_as_corrupt() {
     for golden in GOLDENS.iter().filter(|golden| golden.has_json()) {
         let json = json_of(golden);
         let first_end = json.find(',').unwrap_or(json.len() - 1);
@@ -369,7 +369,7 @@ fn golden(object: &str) -> &'static Golden {
 }
 
 #[test]
-fn strange_frames_are_corrupted() {
+fn duplicate_reordered_or_malformed_frames_are_reported_as_corrupt() {
     let write = golden("slot-write");
     let slot = write.read();
     let good = frames(&slot[wal::HEADER_BYTES..]);
@@ -421,7 +421,7 @@ fn strange_frames_are_corrupted() {
 }
 
 #[test]
-fn strange_rows_of_an_entry_that_writes_none_are_corrupted() {
+fn row_frames_in_a_non_write_entry_are_reported_as_corrupt() {
     let rows = frames(&golden("slot-write").read()[wal::HEADER_BYTES..]);
     for object in ["slot-init", "slot-drop"] {
         let golden = golden(object);

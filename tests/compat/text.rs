@@ -93,7 +93,7 @@ fn text_golden_holds_the_words_of_its_rows() {
 
 /// Checksums detect every flipped bit; an unverified read returns an error or other terms, but never panics.
 #[test]
-fn text_golden_with_any_damage_is_told() {
+fn flipped_bits_in_the_golden_text_index_are_detected() {
     let (index, place) = golden();
     let sections = place.offset as usize;
     let footer = Footer::open("idx", &place, &index[sections..]).expect("the golden footer opens");

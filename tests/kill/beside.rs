@@ -19,7 +19,7 @@ const SECONDS: u64 = 5;
 const AUDIT_EVERY: Duration = Duration::from_secs(1);
 
 #[test]
-fn two_servers_that_flush_merge_and_collect_at_once_waste_work_at_most() {
+fn two_servers_that_flush_compact_and_gc_concurrently_lose_no_write() {
     let directory = TempDir::new().expect("a directory");
     let start = || Process::start_with(directory.path(), &[], &FLUSHING).serving();
     let servers = [start(), start()];

@@ -107,7 +107,7 @@ fn damage(folder: &Path) {
 }
 
 #[test]
-fn cache_folder_damaged_or_deleted_under_load_costs_no_answer() {
+fn queries_survive_a_cache_folder_corrupted_or_deleted_under_load() {
     let directory = TempDir::new().expect("a directory");
     let texts = bucket(directory.path());
     let delete = |folder: &Path| fs::remove_dir_all(folder).expect("deleted");
@@ -126,7 +126,7 @@ fn cache_folder_damaged_or_deleted_under_load_costs_no_answer() {
 }
 
 #[test]
-fn cache_folder_on_a_disk_that_is_full_then_read_only_costs_no_answer() {
+fn cache_folder_on_a_disk_that_is_full_or_read_only_fails_no_query() {
     let Some(disk) = Disk::mount("cache_folder_on_a_disk_that_is_full") else {
         return;
     };

@@ -227,7 +227,7 @@ fn disk_mounted_read_only_refuses_writes_until_it_is_writable_again() {
 }
 
 #[test]
-fn start_on_a_full_disk_fails_with_its_name() {
+fn start_on_a_full_disk_fails_and_names_the_directory() {
     let Some(disk) = Disk::mount("start_on_a_full_disk") else {
         return;
     };

@@ -101,7 +101,7 @@ impl Campaign {
 }
 
 impl Drop for Campaign {
-    /// A row of the table of results in `docs/reliability.md`.
+    /// Prints the totals as a row of a table.
     fn drop(&mut self) {
         let build = if cfg!(debug_assertions) {
             "dev"

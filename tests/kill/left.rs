@@ -16,7 +16,7 @@ const TICKS: u32 = 3_000;
 const TICK: Duration = Duration::from_millis(20);
 
 #[test]
-fn tail_of_a_killed_writer_is_flushed_by_a_server_that_was_asked_nothing() {
+fn tail_of_a_killed_writer_is_flushed_automatically_by_another_server() {
     let directory = TempDir::new().expect("a directory");
     let (data, interval) = (directory.path().join("data"), "background.interval_ms=200");
     // By itself it would flush in an hour.

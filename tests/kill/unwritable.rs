@@ -185,7 +185,7 @@ fn permit(dir: &Path, mode: u32) {
 }
 
 #[test]
-fn write_to_directories_without_permission_is_refused_until_it_is_given_back() {
+fn write_to_directories_without_permission_fails_until_permission_is_restored() {
     let directory = TempDir::new().expect("a directory");
     let Some(wrapper) =
         bound_by_permissions("write_to_directories_without_permission", directory.path())
@@ -221,10 +221,10 @@ fn write_to_directories_without_permission_is_refused_until_it_is_given_back() {
 }
 
 #[test]
-fn start_on_a_directory_that_takes_no_writes_serves_what_is_there() {
+fn start_on_a_read_only_directory_serves_existing_data() {
     let directory = TempDir::new().expect("a directory");
     let Some(wrapper) = bound_by_permissions(
-        "start_on_a_directory_that_takes_no_writes",
+        "start_on_a_read_only_directory_serves_existing_data",
         directory.path(),
     ) else {
         return;
@@ -259,7 +259,7 @@ fn start_fails(wrapper: &[&str], directory: &Path, data: &Path, cause: &str) {
 }
 
 #[test]
-fn start_on_a_path_that_is_no_directory_fails_with_its_name() {
+fn start_on_a_non_directory_fails_and_names_the_path() {
     let directory = TempDir::new().expect("a directory");
     let file = directory.path().join("file");
     fs::write(&file, "x").expect("written");
@@ -273,7 +273,7 @@ fn start_on_a_path_that_is_no_directory_fails_with_its_name() {
 }
 
 #[test]
-fn start_on_a_new_directory_that_takes_no_writes_fails_with_its_name() {
+fn start_on_a_new_directory_without_write_permission_fails_and_names_it() {
     let directory = TempDir::new().expect("a directory");
     let Some(wrapper) = bound_by_permissions("start_on_a_new_directory", directory.path()) else {
         return;

@@ -176,7 +176,7 @@ fn all_are_caught(explored: impl Iterator<Item = (&'static str, String, Explorat
 const MUTATED: (usize, Duration) = (5_000_000, Duration::from_secs(300));
 
 #[test]
-fn protocol_unbroken_is_safe_and_completes() {
+fn commit_protocol_is_safe_and_can_complete() {
     let (states, time) = bounds();
     all_are_safe(SCENARIOS.iter().map(|scenario| {
         let (scenario, mutation) = (*scenario, None);
@@ -186,7 +186,7 @@ fn protocol_unbroken_is_safe_and_completes() {
 }
 
 #[test]
-fn protocol_mutated_is_caught() {
+fn every_mutation_of_the_commit_protocol_is_caught() {
     let (states, time) = MUTATED;
     all_are_caught(MUTATIONS.iter().map(|(mutation, scenario)| {
         let (scenario, name) = (*scenario, format!("{mutation:?}"));
@@ -197,7 +197,7 @@ fn protocol_mutated_is_caught() {
 }
 
 #[test]
-fn merges_and_collections_unbroken_are_safe_and_leave_no_garbage() {
+fn compaction_and_gc_are_safe_and_leave_no_garbage() {
     let (states, time) = bounds();
     all_are_safe(garbage::SCENARIOS.iter().map(|scenario| {
         let (scenario, mutation) = (*scenario, None);
@@ -207,7 +207,7 @@ fn merges_and_collections_unbroken_are_safe_and_leave_no_garbage() {
 }
 
 #[test]
-fn merges_and_collections_mutated_are_caught() {
+fn every_mutation_of_compaction_and_gc_is_caught() {
     let (states, time) = MUTATED;
     all_are_caught(garbage::MUTATIONS.iter().map(|(mutation, scenario)| {
         let (scenario, name) = (*scenario, format!("{mutation:?}"));
@@ -218,7 +218,7 @@ fn merges_and_collections_mutated_are_caught() {
 }
 
 #[test]
-fn names_deleted_and_restored_mean_one_namespace_that_lives() {
+fn namespace_delete_undelete_and_reap_are_safe() {
     let (states, time) = bounds();
     all_are_safe(names::SCENARIOS.iter().map(|scenario| {
         let (scenario, mutation) = (*scenario, None);
@@ -228,7 +228,7 @@ fn names_deleted_and_restored_mean_one_namespace_that_lives() {
 }
 
 #[test]
-fn names_mutated_are_caught() {
+fn every_mutation_of_the_naming_protocol_is_caught() {
     let (states, time) = MUTATED;
     all_are_caught(names::MUTATIONS.iter().map(|(mutation, scenario)| {
         let (scenario, name) = (*scenario, format!("{mutation:?}"));

@@ -7,8 +7,8 @@ use elacsym::store::{CreateOutcome, GetOutcome, conformance};
 use store::Store;
 
 #[tokio::test]
-async fn s3_laws_hold() {
-    let Some(store) = Store::for_test("s3_laws_hold") else {
+async fn s3_store_passes_the_conformance_checks() {
+    let Some(store) = Store::for_test("s3_store_passes_the_conformance_checks") else {
         return;
     };
     let bucket = store.open().await;
@@ -17,8 +17,8 @@ async fn s3_laws_hold() {
 }
 
 #[tokio::test]
-async fn s3_replies_tell_the_date_of_the_store() {
-    let Some(store) = Store::for_test("s3_replies_tell_the_date_of_the_store") else {
+async fn s3_responses_carry_the_store_date() {
+    let Some(store) = Store::for_test("s3_responses_carry_the_store_date") else {
         return;
     };
     let (bucket, key) = (store.open().await, "date");

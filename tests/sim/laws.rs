@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn laws_accept_old_states_where_they_were_asked_for() {
+    fn checker_accepts_stale_reads_that_the_request_allows() {
         let reads = vec![
             seen(0, &[]),
             seen(1, &[(0, 1)]),
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn laws_refuse_each_wrong_read() {
+    fn checker_rejects_each_inconsistent_read() {
         let wrong = [
             ("invented", vec![seen(2, &[(0, 9)])]),
             ("of another document", vec![seen(2, &[(0, 2), (1, 2)])]),

@@ -216,14 +216,14 @@ fn run_seeds(
 }
 
 #[test]
-fn seeds_keep_every_law() {
+fn seeds_keep_every_invariant() {
     run_seeds("seeds_keep", SEEDS, &FAULTS, |seed, trace| {
         simulate(seed, StoreDefect::None, trace)
     });
 }
 
 #[test]
-fn names_keep_their_meaning() {
+fn names_keep_their_invariants_under_delete_and_undelete() {
     run_seeds("names_keep", NAME_SEEDS, &NAME_FAULTS, names::simulate);
 }
 
@@ -262,7 +262,7 @@ fn mixed_seed_replays_the_same_trace() {
 }
 
 #[test]
-fn seed_run_twice_gives_the_same_trace_and_another_seed_another() {
+fn same_seed_gives_the_same_trace_and_different_seeds_differ() {
     let hashes = |seed| {
         let outcome = simulate(seed, StoreDefect::None, false);
         (outcome.trace_hash, outcome.counts)
@@ -282,36 +282,36 @@ fn is_found_out(broken: impl Fn(u64) -> StoreDefect) {
 }
 
 #[test]
-fn store_that_forgets_an_acknowledged_create_is_found_out() {
+fn store_that_loses_an_acknowledged_create_is_detected() {
     is_found_out(|seed| StoreDefect::Forgets { nth: 5 + seed });
 }
 
 #[test]
-fn store_that_looks_and_then_writes_is_found_out() {
+fn store_with_non_atomic_conditional_create_is_detected() {
     is_found_out(|_| StoreDefect::LooksThenWrites);
 }
 
 #[test]
-fn store_that_lets_every_creator_win_is_found_out() {
+fn store_that_lets_every_conditional_create_succeed_is_detected() {
     is_found_out(|_| StoreDefect::EveryCreatorWins);
 }
 
 #[test]
-fn store_that_answers_reads_from_a_stale_copy_is_found_out() {
+fn store_with_stale_reads_is_detected() {
     is_found_out(|_| StoreDefect::StaleReads);
 }
 
 #[test]
-fn store_that_proves_anchors_from_a_stale_copy_is_found_out() {
+fn store_with_stale_anchor_reads_is_detected() {
     is_found_out(|_| StoreDefect::StaleAnchors);
 }
 
 #[test]
-fn store_that_deletes_blocks_that_were_not_flushed_is_found_out() {
+fn store_that_deletes_unflushed_log_blocks_is_detected() {
     is_found_out(|seed| StoreDefect::DeletesUnflushed { nth: 10 + seed });
 }
 
 #[test]
-fn store_that_hides_the_tail_from_a_node_that_opens_is_found_out() {
+fn store_that_hides_the_tail_from_an_opening_node_is_detected() {
     is_found_out(|_| StoreDefect::HidesTail);
 }

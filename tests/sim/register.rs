@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn register_takes_an_unknown_change_late_once_or_never() {
+    fn register_applies_a_write_of_unknown_outcome_at_most_once() {
         let unknown = operation(1, u64::MAX, Observation::Unknown(Change::Put(1)));
         let read = |at: u64, found| operation(at, at + 1, Observation::Read(found));
         let write = |at: u64, value| operation(at, at + 1, done(Change::Put(value)));
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn register_holds_conditions_to_what_they_answered() {
+    fn register_checks_the_outcomes_of_conditional_writes() {
         let put = operation(1, 2, done(Change::Put(5)));
         assert!(is_linearizable(&[
             put,

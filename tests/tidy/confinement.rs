@@ -195,7 +195,7 @@ fn environment_outside_the_loader_is_found() {
 }
 
 #[test]
-fn exclusive_names_are_found() {
+fn restricted_name_outside_its_owning_module_is_found() {
     let text = "use object_store::path::Path;\n";
     assert_eq!(check_exclusive("src/engine/wal/append.rs", text).len(), 1);
     assert_eq!(check_exclusive("src/engine/store/s3.rs", text), [""; 0]);

@@ -195,7 +195,7 @@ fn first_names(rest: &str) -> Vec<&str> {
 }
 
 #[test]
-fn table_names_each_module_once_and_points_downwards() {
+fn layer_table_lists_each_module_once_and_allows_only_downward_imports() {
     let mut below = BTreeSet::new();
     for (modules, imports) in LAYERS {
         for import in expand(imports) {
@@ -228,7 +228,7 @@ fn sideways_import_in_a_group_is_found() {
 }
 
 #[test]
-fn path_in_code_and_by_super_is_found() {
+fn forbidden_import_by_inline_path_or_super_is_found() {
     let text = "fn f() { crate::http::router() }\n";
     assert_eq!(check_imports("src/engine/wal/mod.rs", text).len(), 1);
     let text = "use super::super::store::Bucket;\n";
@@ -280,7 +280,7 @@ fn impl_outside_the_defining_module_is_found() {
 }
 
 #[test]
-fn import_by_the_name_of_another_crate_is_found() {
+fn forbidden_import_through_a_crate_name_is_found() {
     let text = "use elacsym_engine::store::Bucket;\nuse elacsym_core::{lsm, types};\n";
     assert_eq!(check_imports("src/server/http/mod.rs", text).len(), 2);
 }

@@ -209,7 +209,7 @@ fn code_only_blanks_literals_and_keeps_code() {
 }
 
 #[test]
-fn inherent_impls_are_told_from_other_uses_of_the_keyword() {
+fn inherent_impls_are_distinguished_from_other_uses_of_impl() {
     for code in [
         "impl Log {}",
         "#[cfg(unix)]\nimpl crate::wal::Log<'_> {}",

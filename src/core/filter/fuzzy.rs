@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn part_of_a_text_is_near_where_any_part_is_by_definition() {
+    fn fuzzy_match_agrees_with_edit_distance_over_all_substrings() {
         let texts = [
             "", "turbo", "a trbuo", "xturbx", "tarbo!", "TURBO", "tuorb", "túrbo",
         ];

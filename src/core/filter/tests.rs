@@ -427,7 +427,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
 
     #[test]
-    fn eval_of_any_filter_equals_row_by_row_referee(
+    fn filter_eval_matches_row_by_row_reference(
         (kind, rows, filter) in prop::sample::select(vec![IdKind::Uint, IdKind::Uuid, IdKind::String])
             .prop_flat_map(|kind| (Just(kind), rows(&schema(kind)), filters(kind))),
         cut in 0_usize..90,
@@ -492,7 +492,7 @@ fn mask_of_partial_word_keeps_bits_within_length() {
 }
 
 #[test]
-fn mask_of_the_first_rows_has_those_alone() {
+fn prefix_mask_contains_only_the_first_rows() {
     for len in [0, 1, 63, 64, 65, 200] {
         for count in [0, 1, 63, 64, 65, 127, 128, 200, 500] {
             let expected = RowMask::from_fn(len, |row| row < count);

@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn bitmap_that_is_not_the_one_promised_is_corrupted() {
+    fn bitmap_with_wrong_range_count_or_length_is_refused() {
         let bytes = encode(&[1, 5].into_iter().collect());
         let longer = [bytes.as_slice(), &[0]].concat();
         let cases: [(&[u8], u64, u64, &str); 4] = [

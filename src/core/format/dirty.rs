@@ -136,7 +136,7 @@ mod tests {
         }
 
         #[test]
-        fn strange_bytes_are_refused(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
+        fn random_bytes_are_refused(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
             prop_assert!(decode(KEY, &bytes).is_err());
         }
     }
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn hint_of_the_largest_names_is_within_its_bytes() {
+    fn largest_hint_fits_the_size_limit() {
         let longest = "n".repeat(limits::NAMESPACE_NAME_BYTES_MAX);
         let most = limits::DIRTY_NAMESPACES_MAX as u128;
         let namespaces = (1..=most).map(|id| namespace(id, &longest, u64::MAX));
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn hint_in_another_order_or_with_an_illegal_name_is_refused() {
+    fn hint_with_unsorted_or_duplicate_ids_or_invalid_name_is_refused() {
         for ids in [vec![2, 1], vec![1, 1]] {
             assert_eq!(code_of(&record::encode(&hint(ids))), ErrorKind::Corrupted);
         }

@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn object_round_trips_and_its_first_bytes_tell_whose_it_is() {
+    fn joined_object_round_trips_and_its_prefix_lists_the_members() {
         let bytes = encode(&joined());
         assert_eq!(decode("k", &bytes).expect("whole"), joined());
         let first = HEADER_BYTES + 12 + 2 * 20;
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn object_that_makes_no_sense_is_refused() {
+    fn inconsistent_joined_object_is_refused() {
         let mut strange = joined();
         strange.assignment.clusters[0] = 2;
         assert!(decode("k", &encode(&strange)).is_err(), "no such cluster");

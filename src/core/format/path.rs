@@ -429,7 +429,7 @@ mod tests {
     }
 
     #[test]
-    fn kind_of_a_key_is_told_by_its_form() {
+    fn key_path_determines_its_kind_and_quarantine_prefix() {
         let place = SlotName { block: 1, idx: 2 };
         for (key, kind) in [
             (STORE.to_owned(), KeyKind::Store),
@@ -482,7 +482,7 @@ mod tests {
     }
 
     #[test]
-    fn dirty_key_parses_back_and_a_strange_one_is_refused() {
+    fn dirty_key_round_trips_and_malformed_keys_are_refused() {
         for (hour, node, n) in [(0, 0, 0), (480_000, 7, 12), (u64::MAX, u128::MAX, u64::MAX)] {
             let key = DirtyKey { hour, node, n };
             assert_eq!(parse_dirty(&dirty(key)).ok(), Some(key));
@@ -511,7 +511,7 @@ mod tests {
     }
 
     #[test]
-    fn strange_key_under_segments_is_refused() {
+    fn malformed_segment_key_is_refused() {
         let good = segment_parquet(id(), WalSeq(12), 3);
         let strange = [
             good.replace("0003", "3"),

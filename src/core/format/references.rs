@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn segment_is_kept_once_and_each_generation_of_its_deletions() {
+    fn references_hold_a_segment_once_and_each_deletion_generation() {
         let mut references = References::default();
         let older = state(vec![segment(10)]);
         let newer = state(vec![Segment {
@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn segment_with_an_index_built_later_is_referenced_with_each_index_of_a_state() {
+    fn reindexed_segment_references_the_index_file_of_each_state() {
         let older = state(vec![segment(10)]);
         let built = path::segment_index(id(), WalSeq(12), 0);
         let rebuilt = || Segment {

@@ -103,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_come_back_and_too_long_ones_are_refused() {
+    fn varints_round_trip_and_overlong_ones_are_refused() {
         for number in [0, 1, 127, 128, 16_383, 16_384, u64::MAX - 1, u64::MAX] {
             let mut bytes = Vec::new();
             put_varint(&mut bytes, number);

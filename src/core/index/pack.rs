@@ -164,7 +164,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_of_every_width_come_back_all_together_and_one_by_one() {
+    fn bit_packing_round_trips_at_every_width() {
         for width in 0..=64_u32 {
             let most = u64::MAX.checked_shr(64 - width).unwrap_or(0);
             let mut numbers = [0; BLOCK];
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_that_are_not_of_a_block_give_nothing() {
+    fn unpack_refuses_wrong_length_width_or_position() {
         let mut out = [0; BLOCK];
         assert!(unpack(&[0; 127], 1, &mut out).is_none());
         assert!(unpack(&[0; 256], 1, &mut out).is_none());

@@ -144,7 +144,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ranges_are_there_once_their_blocks_are_and_cross_them() {
+    fn range_across_file_blocks_is_readable_once_they_are_fetched() {
         let n_bytes = FILE_BLOCK_BYTES as usize * 2 + 10;
         let file: Bytes = (0..n_bytes).map(|at| (at / 7) as u8).collect();
         let mut pages = Pages::new();
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn round_that_is_full_takes_no_more_but_one_range_may_be_larger() {
+    fn fetch_round_accepts_one_oversized_range_and_then_no_more() {
         let mut pages = Pages::new();
         assert!(!pages.want([0..ROUND_BYTES + 1]));
         assert!(!pages.want([0..1]));

@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_come_back_in_the_shorter_form() {
+    fn posting_lists_round_trip_in_the_smaller_encoding() {
         for (rows, expected) in lists() {
             let mut bytes = vec![7];
             let form = put(&mut bytes, &rows).expect("ascending");
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn damaged_rows_are_refused_or_others_but_never_panic() {
+    fn corrupt_posting_list_never_panics_and_truncated_one_is_refused() {
         for (rows, _) in lists() {
             let rows = &rows[..rows.len().min(6_000)];
             let mut bytes = Vec::new();

@@ -51,7 +51,7 @@ mod tests {
     use super::Sieve;
 
     #[test]
-    fn sieve_lets_every_number_of_the_set_pass_and_few_others() {
+    fn sieve_has_no_false_negatives_and_bounded_false_positives() {
         for (count, step) in [(1, 1), (5, 1), (20, 1_000), (3_000, 7), (40_000, 1 << 40)] {
             let numbers: Vec<u64> = (0..count).map(|n| n * step).collect();
             let sieve = Sieve::new(&numbers);

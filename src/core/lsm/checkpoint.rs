@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn fork_continues_the_positions_of_its_checkpoint_and_only_as_the_first_entry() {
+    fn fork_continues_from_its_checkpoint_and_applies_only_as_first_entry() {
         let (mut source, checkpoint) = flushed();
         let parent = Parent {
             namespace: NamespaceId(uuid::Uuid::nil()),

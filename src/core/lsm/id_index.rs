@@ -111,7 +111,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn places_are_those_of_a_map_whatever_is_put_and_forgotten() {
+    fn id_index_matches_a_reference_map_under_puts_deletes_and_flushes() {
         let (mut places, mut expected) = (IdIndex::default(), BTreeMap::new());
         let mut rows: Vec<DocId> = Vec::new();
         for step in 0..4_000_u64 {

@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn segment_lacks_an_index_only_of_what_filters_may_name() {
+    fn only_filterable_attributes_count_as_missing_an_index() {
         let state = state(&[(9, 0, &[]), (9, 0, &[1]), (9, 0, &[2]), (9, 0, &[0, 2])]);
         let found: Vec<u64> = lacking(&state).map(|segment| segment.id.claim.0).collect();
         assert_eq!(found, [2, 4]);
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn read_without_indexes_is_permitted_up_to_the_bound() {
+    fn unindexed_scan_is_allowed_up_to_the_row_limit() {
         let most = limits::UNINDEXED_ROWS_MAX;
         let at = state(&[(most + 7, 7, &[0]), (most, 0, &[]), (most, 0, &[1, 2])]);
         permit(&at, &at.schema, &attrs([0]), &attrs([])).expect("as many as may be");

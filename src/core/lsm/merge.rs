@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn merge_puts_its_outputs_in_the_place_of_its_inputs() {
+    fn compaction_replaces_its_inputs_with_its_outputs() {
         let mut state = merging();
         let outputs = [of_rows(6, 0, 12), of_rows(6, 1, 7)];
         let applied = step(&mut state, &compact(6, &taken(), &outputs));
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn merge_of_segments_without_a_live_row_has_no_output() {
+    fn compaction_of_fully_deleted_segments_has_no_output() {
         let mut state = merging();
         let all = Deletions {
             generation: 1,
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn merge_that_does_not_fit_means_nothing_and_its_claim_stays() {
+    fn invalid_compaction_is_a_no_op_and_keeps_its_claim() {
         let whole = || [of_rows(6, 0, 19)];
         let half_gone = Segment {
             deletions: Deletions {
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn merge_that_a_flush_overtook_applies_once_it_knows_what_died() {
+    fn compaction_overtaken_by_a_flush_applies_only_with_the_new_deletions() {
         let mut state = merging();
         let flushed = Entry::Flush {
             claim: WalSeq(7),
@@ -319,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn flush_that_names_a_segment_which_was_merged_means_nothing_and_its_claim_stays() {
+    fn flush_deleting_from_a_compacted_segment_is_a_no_op_and_keeps_its_claim() {
         let mut state = merging();
         step(&mut state, &compact(6, &taken(), &[of_rows(6, 0, 19)]));
         let mut late = deletion(2, 0);
@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn segment_is_claimed_by_one_merge_until_that_is_given_up() {
+    fn segment_is_claimed_by_one_compaction_until_it_aborts() {
         let mut state = merging();
         for (what, entry) in [
             ("taken", claim(ClaimKind::Compact, &[id(2, 1), id(3, 0)])),

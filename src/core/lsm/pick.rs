@@ -401,7 +401,7 @@ mod tests {
     }
 
     #[test]
-    fn segments_of_one_size_are_merged_once_there_are_enough() {
+    fn similar_sized_segments_are_compacted_once_there_are_enough() {
         let seven = [(10, 0); 7];
         assert_eq!(picked(&state(&seven)), None);
         let eight = [[(10, 0); 7].as_slice(), &[(4_000, 0), (80, 0)]].concat();
@@ -414,7 +414,7 @@ mod tests {
     }
 
     #[test]
-    fn segments_that_are_too_few_for_a_merge_pay_for_it_by_their_reads() {
+    fn few_small_segments_are_compacted_at_a_break_even_read_count() {
         let none = BTreeSet::new();
         for alone in [state(&[(400, 0)]), state(&[(400, 0), (6_000, 0)])] {
             assert_eq!(break_even_reads(&alone, &POLICY), None);
@@ -440,7 +440,7 @@ mod tests {
     }
 
     #[test]
-    fn segments_beyond_the_most_are_merged_where_it_costs_least() {
+    fn exceeding_the_segment_limit_compacts_the_smallest_segments() {
         let growing: Vec<(u64, u64)> = (0..17).map(|at| (1 << (at / 2 * 2), 0)).collect();
         let growing: Vec<(u64, u64)> = growing
             .iter()
@@ -452,7 +452,7 @@ mod tests {
     }
 
     #[test]
-    fn segment_is_written_anew_alone_once_enough_of_its_rows_are_gone() {
+    fn segment_with_enough_dead_rows_is_compacted_alone() {
         assert_eq!(
             picked(&state(&[(400, 99), (2_000, 399)])),
             None,
@@ -470,7 +470,7 @@ mod tests {
     }
 
     #[test]
-    fn level_rises_with_each_fan_in_that_a_segment_has_grown() {
+    fn level_rises_each_time_size_grows_by_the_fan_in() {
         for (rows, level) in [
             (1, 0),
             (64 << 10, 0),
@@ -503,7 +503,7 @@ mod tests {
     }
 
     #[test]
-    fn all_is_merged_into_as_few_as_its_rows_take_when_asked() {
+    fn full_compaction_picks_only_small_segments_and_those_with_dead_rows() {
         let asked =
             |state: &State| pick_all(state, &POLICY, &BTreeSet::new()).map(|job| job.inputs.len());
         assert_eq!(asked(&state(&[])), None);
@@ -558,7 +558,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_are_written_again_seldom_and_segments_stay_few_whatever_the_sizes() {
+    fn write_amplification_and_segment_count_stay_bounded() {
         let mut seed = 0x9E37_79B9_7F4A_7C15_u64;
         let mut random = move || {
             seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);

@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn settings_come_back_as_they_were_changed_and_others_stay() {
+    fn settings_changes_round_trip_and_leave_other_keys_alone() {
         let mut config = BTreeMap::from([("note".to_owned(), "x".to_owned())]);
         let mut expected = Settings::default();
         let pinned = |replicas| Some(Pinning { replicas });
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_of_merges_come_back_and_are_left_to_the_servers_again() {
+    fn compaction_settings_round_trip_and_can_be_unset() {
         let mut config = BTreeMap::new();
         let mut apply = |merging: MergeSettingsChange| {
             let change = SettingsChange {

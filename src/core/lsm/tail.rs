@@ -491,7 +491,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_of_a_tail_is_that_of_all_it_holds_whatever_was_done_to_it() {
+    fn tail_memory_counter_matches_a_recount_after_every_change() {
         let (schema, mut tail) = (schema(), Tail::default());
         for seq in 1..=300_u64 {
             let some = (0..1 + seq % 7).map(|n| (seq * 31 + n * 7) % 2_000);

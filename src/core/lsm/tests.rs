@@ -44,7 +44,7 @@ fn visible(tail: &Tail, seq: u64) -> Vec<u64> {
 }
 
 #[test]
-fn tail_after_a_flush_keeps_what_came_later_and_old_views_see_what_they_saw() {
+fn flush_keeps_later_tail_writes_and_leaves_old_views_unchanged() {
     let schema = schema();
     let mut tail = Tail::default();
     let upsert = |tail: &mut Tail, seq, batch: &[u64]| {
@@ -102,7 +102,7 @@ fn tail_after_a_flush_keeps_what_came_later_and_old_views_see_what_they_saw() {
 }
 
 #[test]
-fn tail_counts_what_readers_made_of_its_text_once_and_until_its_rows_leave() {
+fn tail_counts_derived_index_memory_once_and_frees_it_on_flush() {
     let schema = schema();
     let mut tail = Tail::default();
     tail.apply(WalSeq(1), Some(&documents(&[1])), None, &schema)
@@ -228,7 +228,7 @@ fn flush_adds_its_segments_and_raises_the_generation_of_deletions() {
 }
 
 #[test]
-fn flush_that_does_not_fit_means_nothing_and_its_claim_stays() {
+fn invalid_flush_is_a_no_op_and_keeps_its_claim() {
     let cases = [
         ("of another claim", flush(2, 0, vec![segment(3, 0)], vec![])),
         (
@@ -255,7 +255,7 @@ fn flush_that_does_not_fit_means_nothing_and_its_claim_stays() {
 }
 
 #[test]
-fn flush_with_stale_deletions_means_nothing() {
+fn flush_with_stale_deletions_is_a_no_op() {
     let mut state = claimed();
     step(&mut state, &flush(2, 0, vec![segment(2, 0)], vec![]));
     step(&mut state, &flush(3, 2, vec![], vec![deletion(2, 0)]));
@@ -339,7 +339,7 @@ fn index_build_replaces_the_index_of_its_segment_alone() {
 }
 
 #[test]
-fn index_build_that_does_not_fit_means_nothing_and_its_claim_stays() {
+fn invalid_index_build_is_a_no_op_and_keeps_its_claim() {
     let cases = [
         ("of a flush's claim", build(3, 0, "old0")),
         ("of no claim", build(1, 0, "old0")),
@@ -371,7 +371,7 @@ fn index_build_that_does_not_fit_means_nothing_and_its_claim_stays() {
 }
 
 #[test]
-fn truncation_never_retains_again_what_an_earlier_one_gave_up() {
+fn stale_truncation_cannot_retain_a_released_manifest() {
     let mut state = claimed();
     let truncate = |retained: &[u64]| Entry::Truncate {
         floor: None,

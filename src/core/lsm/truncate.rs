@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn manifests_of_the_last_while_stay_with_the_one_before_and_never_fewer_than_two() {
+    fn retention_keeps_the_history_window_plus_one_manifest_and_at_least_two() {
         // Written at 900, 800, ... 100, newest first.
         let listed: Vec<_> = (1..10)
             .rev()

@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn table_of_each_size_has_room_for_its_entries_and_not_for_thrice_as_many() {
+    fn hash_table_memory_estimate_is_one_to_three_times_its_entries() {
         for n in [1_usize, 3, 7, 8, 100, 1_000, 100_000] {
             let map: HashMap<u64, u64> = (0..n as u64).map(|key| (key, key)).collect();
             let counted = table::<u64, u64>(map.capacity());
@@ -56,7 +56,7 @@ mod tests {
     }
 
     #[test]
-    fn id_of_text_holds_its_bytes() {
+    fn only_string_ids_count_heap_bytes() {
         assert_eq!(id(&DocId::Uint(7)), 0);
         assert_eq!(id(&DocId::String("".into())), 0);
         assert!(id(&DocId::String("0123456789".into())) >= 10);

@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn cursor_comes_back_from_its_text_for_its_own_question_alone() {
+    fn cursor_round_trips_and_is_refused_for_another_query() {
         let text = cursor().to_text(11);
         assert_eq!(Cursor::parse(&text, 11).expect("reads"), cursor());
         let error = Cursor::parse(&text, 12).expect_err("another question");
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn text_with_any_character_changed_is_refused() {
+    fn altered_or_truncated_cursor_is_refused() {
         let text = cursor().to_text(11);
         for at in 0..text.len() {
             let mut changed: Vec<char> = text.chars().collect();

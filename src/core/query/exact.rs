@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn sums_merged_lose_nothing_however_far_below_it_lies() {
+    fn combining_partial_sums_preserves_tiny_terms() {
         let rests = [1e-17, -1e-17, 5e-324, -1e300];
         for (rest, above) in rests.into_iter().zip([1.0, 1e16, 1e280, f64::MAX]) {
             let mut merged = ExactSum::default();

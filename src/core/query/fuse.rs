@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_of_two_lists_score_the_sum_of_their_ranks() {
+    fn rank_fusion_sums_weighted_reciprocal_ranks() {
         let lists = || {
             vec![
                 vec![row(1, &[("b", 1)]), row(2, &[])],
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_of_one_score_are_in_the_order_of_ids() {
+    fn fusion_ties_are_broken_by_id() {
         let lists = vec![
             vec![row(11, &[]), row(2, &[])],
             vec![row(2, &[]), row(11, &[])],
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn scores_of_two_lists_count_by_their_weights_and_one_of_0_not_at_all() {
+    fn score_fusion_applies_weights_and_ignores_zero_weight_lists() {
         let scored = |id: u64, dist: Dist| Row {
             dist: Some(dist),
             ..row(id, &[])
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_out_of_range_are_refused() {
+    fn fusion_parameters_out_of_range_are_refused() {
         for (fuse, n_lists, expected) in [
             (by(&[1.0]), 1, "at least 2 queries"),
             (by(&[1.0]), 2, "a weight for each of 2"),

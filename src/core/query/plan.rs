@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn plan_asked_for_is_taken_where_it_can_be() {
+    fn forced_plan_is_used_if_feasible() {
         let no_order = CostInputs {
             rank_bytes: None,
             ..KNOWN

@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn overlay_takes_what_is_given_null_included_and_keeps_the_rest() {
+    fn overlay_applies_patched_values_including_null_and_keeps_the_rest() {
         let current = batch(&[[Some(1), Some(2)], [Some(3), None], [None, Some(6)]]);
         let patches = batch(&[[Some(10), None], [None, None], [None, Some(12)]]);
         // Row 0 names `a`, row 1 both, row 2 `b`; one of them patches two rows.
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn overlay_of_nothing_given_or_no_rows_is_what_was() {
+    fn overlay_of_empty_patch_or_empty_batch_changes_nothing() {
         let current = batch(&[[Some(1), Some(2)]]);
         let patches = batch(&[[Some(9), Some(9)]]);
         let same = overlay(&current, &patches, &[given(A, &[])], &[0]).expect("a batch");
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn overlay_of_batches_that_do_not_fit_is_a_bug_told() {
+    fn overlay_of_mismatched_batches_is_an_internal_error() {
         let current = batch(&[[Some(1), Some(2)], [None, None]]);
         let patches = batch(&[[Some(9), Some(9)]]);
         let narrow = RowsBuilder::new(&schema(&["a"]), 0);

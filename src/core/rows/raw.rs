@@ -489,7 +489,7 @@ mod tests {
     }
 
     #[test]
-    fn vector_as_base64_padded_or_not_is_what_was_encoded() {
+    fn base64_vector_round_trips_with_or_without_padding() {
         for dims in 1..40 {
             let values: Vec<f32> = (0..dims).map(|dim| dim as f32 / 7.0 - 2.5).collect();
             let bytes: Vec<u8> = values

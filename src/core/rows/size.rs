@@ -107,7 +107,7 @@ mod tests {
     use crate::types::VectorElement;
 
     #[test]
-    fn memory_of_chunks_is_that_of_the_batch_they_were_cut_from() {
+    fn memory_of_slices_adds_up_to_about_that_of_their_batch() {
         const ROWS: usize = 1_000;
         let text = StringArray::from_iter_values((0..ROWS).map(|row| format!("{row:050}")));
         let vectors = VectorBuilder::nulls(8, VectorElement::F32, ROWS).expect("a column");

@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_that_differ_have_other_hashes() {
+    fn different_values_have_different_hashes() {
         let text = |text: &str| Value::String(text.into());
         let values = [
             Value::Bool(false),

@@ -353,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn f16_rounds_to_nearest_even_and_holds_nothing_beyond() {
+    fn f16_rounds_to_nearest_even_and_refuses_overflow() {
         let mut numbers = vec![
             0.0,
             0.1,
@@ -413,7 +413,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_of_every_width_decode_to_the_numbers_and_build_the_column() {
+    fn vector_column_round_trips_through_bytes_for_every_element_type() {
         let numbers: Vec<f32> = (0..1_200).map(|at| (at % 255) as f32 - 127.0).collect();
         for element in VectorElement::ALL {
             let mut builder = VectorBuilder::new(3, element, 400);

@@ -358,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn places_are_of_the_text_in_the_unit_asked_for() {
+    fn highlight_offsets_use_the_requested_unit() {
         for (unit, start) in [
             (OffsetUnit::Utf8, 9),
             (OffsetUnit::Utf16, 7),
@@ -373,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn places_of_many_matches_are_counted_once_through_the_text() {
+    fn codepoint_offsets_are_correct_for_many_matches() {
         let text = "é fox ".repeat(100_000);
         let all = found(&[&text], FragmentBy::None, Some(OffsetUnit::Codepoints));
         let place = all[0].place.clone().expect("asked for");

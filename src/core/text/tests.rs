@@ -21,7 +21,7 @@ fn by(tokenizer: Tokenizer) -> Analysis {
 }
 
 #[test]
-fn text_is_cut_where_the_tokenizer_cuts() {
+fn each_tokenizer_splits_text_into_the_expected_tokens() {
     let v4 = [
         (
             "The Quick, brown fox!",
@@ -65,7 +65,7 @@ fn text_is_cut_where_the_tokenizer_cuts() {
 }
 
 #[test]
-fn tokens_are_normalized_as_asked() {
+fn tokens_are_normalized_according_to_the_analysis_settings() {
     let plain = Analysis::default();
     let cases = [
         (plain, "Running the Cafés", vec!["running", "the", "cafés"]),
@@ -118,7 +118,7 @@ fn tokens_are_normalized_as_asked() {
 }
 
 #[test]
-fn every_language_has_stems_and_stopwords_where_it_says_so() {
+fn every_language_analyzes_text_and_has_stopwords_as_declared() {
     for language in Language::ALL {
         let analysis = Analysis {
             stemming: true,
@@ -133,7 +133,7 @@ fn every_language_has_stems_and_stopwords_where_it_says_so() {
 }
 
 #[test]
-fn query_keeps_positions_and_takes_its_last_word_as_typed() {
+fn query_keeps_token_positions_and_leaves_its_prefix_unstemmed() {
     let analysis = Analysis {
         stemming: true,
         remove_stopwords: true,
@@ -175,7 +175,7 @@ fn finds(analysis: &Analysis, query: &str, text: &str) -> bool {
 }
 
 #[test]
-fn words_are_found_however_they_are_written() {
+fn spelling_variants_of_a_word_match_each_other() {
     let any = Language::English;
     let alike: [(Language, &[&str]); 29] = [
         (any, &["ΟΔΟΣ", "οδος", "οδός", "Οδός", "ὁδός"]),
@@ -279,7 +279,7 @@ fn words_are_found_however_they_are_written() {
 }
 
 #[test]
-fn words_that_differ_stay_apart() {
+fn normalization_does_not_conflate_distinct_words() {
     let apart = [
         (Language::English, "ungarn", "Üngarn"),
         (Language::English, "й", "и"),
@@ -297,7 +297,7 @@ fn words_that_differ_stay_apart() {
 }
 
 #[test]
-fn composed_and_decomposed_texts_are_cut_alike_in_every_script() {
+fn composed_and_decomposed_text_give_the_same_tokens() {
     let texts = [
         "Le café, où l’on dîne à Ångström",
         "Tiếng Việt của chúng tôi ở Huế",
@@ -369,7 +369,7 @@ fn every_letter_is_found_in_upper_and_lower_case() {
 }
 
 #[test]
-fn plain_text_is_cut_as_by_word_v4() {
+fn multilingual_tokenizer_equals_word_v4_on_ascii_text() {
     let text = "The Quick, brown fox's 3.14 e-mails to fish@sea.com: don't PANIC_now O'Neill 100%!";
     for stemming in [false, true] {
         let analysis = |tokenizer| Analysis {
@@ -400,7 +400,7 @@ fn placed(analysis: &Analysis, text: &str) -> Vec<(usize, String, String)> {
 }
 
 #[test]
-fn scripts_without_spaces_become_letters_and_pairs_that_keep_their_place() {
+fn scripts_without_spaces_become_grams_with_positions_and_offsets() {
     let analysis = Analysis {
         remove_stopwords: true,
         ..by(Tokenizer::MultilingualV1)
@@ -472,7 +472,7 @@ fn scripts_without_spaces_become_letters_and_pairs_that_keep_their_place() {
 }
 
 #[test]
-fn tokens_lie_at_the_whole_of_what_was_written() {
+fn token_offsets_span_the_original_text() {
     let turkish = multilingual(Language::Turkish);
     let text = "\u{feff}İstanbul'da \u{200f}ｶﾞ за\u{301}, l'Oréal fi\u{ad}n\u{ad} ßﬁ\u{301} ＡＢ.";
     let expected = [
@@ -491,7 +491,7 @@ fn tokens_lie_at_the_whole_of_what_was_written() {
 }
 
 #[test]
-fn text_index_of_tokens_is_the_same_for_ever() {
+fn multilingual_tokens_stay_compatible_with_stored_indexes() {
     // Stored indexes contain these tokens: any change needs a new tokenizer or a new `ANALYSIS_RULES`.
     let text = "L’ÉCOLE d’İzmir: ΟΔΟΣ, Ёлка, Straße, ﬁn ２４ أحمد 東京タワー 학교에서 ไทย 👍\u{1f3fd} ½ x²";
     let expected = [

@@ -28,7 +28,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bits_sort_as_the_numbers_do_and_come_back() {
+    fn order_bits_preserve_numeric_order_and_round_trip() {
         let ints = [i64::MIN, -2, -1, 0, 1, i64::MAX];
         let floats = [
             f64::NEG_INFINITY,

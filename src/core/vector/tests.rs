@@ -146,7 +146,7 @@ fn distances_of_overflowing_sums_are_not_nan() {
 
 /// Distances that overflow `f32` stay distinguishable; all others are unchanged.
 #[test]
-fn finite_distances_are_those_of_f32_or_else_the_true_ones() {
+fn finite_distance_equals_f32_distance_unless_that_overflows() {
     for (metric, query, row, expected) in [
         (EuclideanSquared, [0.0, 0.0], [3e20_f32, 0.0], 9e40),
         (EuclideanSquared, [3e38, 3e38], [-3e38, -3e38], 7.2e77),
@@ -171,7 +171,7 @@ fn finite_distances_are_those_of_f32_or_else_the_true_ones() {
 }
 
 #[test]
-fn dot_product_of_nothing_in_common_is_positive_zero() {
+fn dot_product_of_orthogonal_vectors_is_positive_zero() {
     for prepared in queries(DotProduct, &[1.0, 0.0]) {
         assert_eq!(prepared.distance(&[0.0, 1.0]).to_bits(), 0);
     }

@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn threshold_before_and_after_full_is_infinite_then_farthest() {
+    fn threshold_is_infinite_until_full_and_then_the_farthest_distance() {
         let mut topk = TopK::new(2);
         assert!(topk.push(3.0, 1_u64));
         assert_eq!(topk.threshold(), f32::INFINITY);
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn equal_distances_either_zero_sort_by_tie() {
+    fn positive_and_negative_zero_distances_sort_by_tie_breaker() {
         let topk = topk_of(3, &[(0.0, 4), (-0.0, 3), (0.0, 2), (-0.0, 1)]);
         let sorted = topk.into_sorted();
         assert_eq!(sorted, [(0.0, 1), (0.0, 2), (0.0, 3)]);

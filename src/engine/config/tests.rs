@@ -101,7 +101,7 @@ fn table_of_keys_holds_every_field() {
 }
 
 #[test]
-fn access_settings_must_be_complete_and_any_kind_of_key_allows_the_network() {
+fn incomplete_access_settings_and_invalid_prices_and_tiers_are_refused() {
     let network = "[server]\nlisten = \"0.0.0.0:3000\"\n";
     for (text, problem) in [
         (format!("{network}[auth]\nrequired = true"), None),
@@ -156,7 +156,7 @@ fn later_source_wins_over_earlier() {
 }
 
 #[test]
-fn unknown_key_in_file_is_refused_with_line_and_nearest() {
+fn unknown_key_in_file_is_refused_with_its_line_and_a_suggestion() {
     refused(
         from_file("[server]\nlisten = \"127.0.0.1:1\"\n\nlisen = \"127.0.0.1:1\""),
         &["`server.lisen`", "`node.toml` line 4", "`server.listen`"],
@@ -174,7 +174,7 @@ fn unknown_key_in_file_is_refused_with_line_and_nearest() {
 }
 
 #[test]
-fn unknown_variable_is_refused_with_nearest() {
+fn unknown_variable_is_refused_with_a_suggestion() {
     refused(
         from_environment(&[("ELACSYM_SERVER__LISEN", "x")]),
         &["`ELACSYM_SERVER__LISEN`", "`ELACSYM_SERVER__LISTEN`"],
@@ -206,7 +206,7 @@ fn foreign_variables_are_ignored() {
 }
 
 #[test]
-fn unknown_flag_is_refused_with_nearest() {
+fn unknown_flag_is_refused_with_a_suggestion() {
     refused(
         from_flag("storage.uri", "x"),
         &["`storage.uri`", "command line", "`storage.url`"],
@@ -420,7 +420,7 @@ fn named_file_too_large_is_refused() {
 }
 
 #[test]
-fn tail_of_node_is_a_quarter_of_memory_but_fits_one_tail() {
+fn node_tail_budget_defaults_to_a_quarter_of_memory_and_at_least_one_tail() {
     let tail = TailSettings::default();
     assert_eq!(tail.node_bytes_of(16 << 30), 4 << 30);
     assert_eq!(tail.node_bytes_of(512 << 20), tail.max_bytes);
@@ -474,7 +474,7 @@ fn variables_of_clients_and_of_kubernetes_are_ignored() {
 }
 
 #[test]
-fn rust_log_counts_where_no_source_sets_the_level() {
+fn rust_log_applies_unless_the_log_level_is_configured() {
     let rust_log = |variables: &[(&str, &str)]| {
         let settings = from_environment(variables).expect("valid");
         (settings.log.rust_log, settings.log.level)

@@ -105,7 +105,7 @@ fn assert_invalid(result: Result<impl Debug>, expected: &str) {
 }
 
 #[tokio::test]
-async fn answers_are_the_same_in_the_tail_and_after_flush_merge_and_reopening() -> Result<()> {
+async fn query_results_survive_flush_compaction_and_reopening() -> Result<()> {
     let dir = tempfile::tempdir().expect("a directory");
     let url = dir.path().to_str().expect("UTF-8");
     let db = open(url).await?;

@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn operation_is_known_by_name_and_token_and_tells_its_outcome_as_often_as_asked() {
+    async fn operation_is_found_by_namespace_and_token_and_keeps_its_outcome() {
         let operations = Operations::default();
         let (operation, sender) = begin(&operations, 7).expect("room");
         let token = operation.token();
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn operations_that_run_are_never_forgotten_and_the_oldest_that_ended_goes_first() {
+    fn oldest_finished_operation_is_evicted_but_never_a_running_one() {
         let operations = Operations::default();
         let mut running: Vec<_> = (0..REMEMBERED_MAX as u128)
             .map(|id| begin(&operations, id).expect("room"))

@@ -169,7 +169,7 @@ async fn write_acknowledged_is_seen_by_a_second_engine_at_once() {
 }
 
 #[tokio::test]
-async fn log_of_many_blocks_opens_equal_on_a_cold_engine() {
+async fn cold_open_of_a_multi_block_log_returns_the_same_rows() {
     let bucket = memory();
     let warm = engine_on(Arc::clone(&bucket), 1);
     for step in 0..600_i64 {
@@ -260,7 +260,7 @@ async fn insert_only_writes_of_one_id_apply_once() {
 }
 
 #[tokio::test]
-async fn write_with_a_fault_at_each_create_tells_the_truth() {
+async fn write_outcome_matches_the_stored_rows_under_a_fault_at_each_create() {
     use CreateFault::{Duplicate, FalseExists, Late, Lose, LoseAnswer, Refuse};
     // Creates of a first write: birth record, first slot, name, the write itself; then one more write.
     for nth in 1..=5 {
@@ -301,7 +301,7 @@ async fn write_with_a_fault_at_each_create_tells_the_truth() {
 }
 
 #[tokio::test]
-async fn random_store_faults_lose_and_double_nothing() {
+async fn random_store_faults_leave_no_stale_or_rejected_value() {
     for seed in 0..20 {
         let inner = memory();
         let faulty: Arc<dyn Bucket> = Arc::new(FaultLayer::new(
@@ -433,7 +433,7 @@ async fn store_requests_of_each_operation_keep_to_their_budget() {
 }
 
 #[tokio::test]
-async fn damaged_slot_is_named_and_never_skipped() {
+async fn corrupt_slot_is_reported_and_never_skipped() {
     let bucket = memory();
     let engine = engine_on(Arc::clone(&bucket), 1);
     for id in 1..=3 {
@@ -523,7 +523,7 @@ async fn listing_gives_live_names_in_pages() {
 }
 
 #[tokio::test]
-async fn query_without_a_free_turn_is_refused_and_says_who_is_busy() {
+async fn query_without_a_permit_is_refused_by_the_node_or_namespace_limit() {
     let other = NamespaceName::parse("other").expect("a legal name");
     // With one permit the namespace limit applies. With four, another namespace can take the last.
     for (turns, held_by, expected) in [

@@ -247,8 +247,7 @@ mod tests {
     use super::is_due;
 
     #[test]
-    fn segments_are_joined_with_others_large_ones_also_alone_and_joined_ones_once_many_rows_are_new()
-     {
+    fn join_is_due_for_several_segments_one_large_segment_or_many_new_rows() {
         for (segments, rows, new, expected) in [
             (1, 5_000, 5_000, false),
             (1, 100_000, 100_000, true),

@@ -121,7 +121,7 @@ mod tests {
     use crate::types::DocId;
 
     #[test]
-    fn smallest_ids_of_more_than_memory_takes_tell_that_there_are_more() {
+    fn smallest_ids_are_kept_up_to_the_limit_and_truncation_is_reported() {
         for (n_ids, more) in [(2, false), (3, true), (SLACK as u64 + 3, true)] {
             let mut found = SmallestIds {
                 ids: Vec::new(),

@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn index_is_due_once_its_filter_came_so_often_that_it_pays() {
+    fn partial_index_is_due_once_enough_searches_repay_its_build() {
         let (indexes, one, other) = (PartialIndexes::<u8>::default(), masks(3), masks(3));
         let due = |masks, rows| {
             let found =
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn index_that_is_evicted_again_and_again_is_due_ever_later() {
+    fn each_eviction_doubles_the_searches_needed_for_a_rebuild() {
         let (indexes, filter) = (PartialIndexes::default(), masks(3));
         for expected in [2, 4, 8, 16] {
             let due = (1..100).find(|_| matches!(indexes.find(&filter, 10), IndexLookup::Due));
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn indexes_are_found_until_others_take_their_room() {
+    fn least_recently_used_partial_index_is_evicted_over_budget() {
         let (indexes, one, other) = (PartialIndexes::default(), masks(3), masks(3));
         let found = |masks| match indexes.find(masks, 10) {
             IndexLookup::Index(index) => Some(*index),

@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn picked_numbers_are_distinct_in_range_and_those_of_the_seed() {
+    fn sampled_numbers_are_distinct_in_range_and_determined_by_the_seed() {
         for (end, n, expected) in [
             (0, 5, 0),
             (3, 5, 3),

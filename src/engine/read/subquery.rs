@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn clauses_of_all_scores_of_a_request_are_bounded() {
+    fn score_clause_limit_applies_to_the_whole_request() {
         let mut schema = NamespaceSchema::default();
         let kind = AttributeType::Scalar(ScalarType::Uint);
         schema.add("u", kind, true).expect("legal");

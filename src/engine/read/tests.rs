@@ -487,7 +487,7 @@ fn plans() -> impl Iterator<Item = Option<Plan>> {
 }
 
 #[tokio::test]
-async fn query_of_any_kind_answers_alike_wherever_documents_lie() {
+async fn random_queries_return_the_same_rows_from_tail_and_segments_under_every_plan() {
     let (mut pruned, mut answers) = (0, 0);
     for world_seed in 0..4 {
         let mut seed = Seed(world_seed);
@@ -521,7 +521,7 @@ async fn query_of_any_kind_answers_alike_wherever_documents_lie() {
 }
 
 #[tokio::test]
-async fn query_of_a_missing_object_says_so() {
+async fn query_fails_with_object_missing_if_a_segment_file_is_deleted() {
     let world = World::new(&mut Seed(10)).await;
     let path = &world.segments[1].parquet.path;
     world.bucket.delete(path).await.expect("it is gone");
@@ -530,7 +530,7 @@ async fn query_of_a_missing_object_says_so() {
 }
 
 #[tokio::test]
-async fn documents_by_id_are_the_live_versions_in_segments() {
+async fn fetch_by_id_returns_the_live_versions_in_segments() {
     let world = World::new(&mut Seed(11)).await;
     let spread = world.spread();
     let ids: Vec<DocId> = (0..N_IDS + 5).map(DocId::Uint).collect();
@@ -554,7 +554,7 @@ async fn documents_by_id_are_the_live_versions_in_segments() {
 }
 
 #[tokio::test]
-async fn rows_looked_at_are_those_that_live() {
+async fn scanned_rows_counts_only_live_rows() {
     let world = World::new(&mut Seed(12)).await;
     let found = ask(&world.spread(), &world.nearest(1)).await;
     let stats = found.expect("an answer").stats;

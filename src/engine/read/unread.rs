@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_of_an_index_is_done_without_up_to_as_many_rows_as_may_lack_one() {
+    fn corrupt_index_falls_back_to_scan_up_to_row_limit() {
         let unread = UnreadableIndexes::default();
         let (large, small) = (of(1, limits::UNINDEXED_ROWS_MAX), of(2, 1));
         assert_eq!(unread.or_documents(&large, Ok(7)).expect("read"), Some(7));
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_damage_of_this_index_stays_an_error() {
+    fn errors_other_than_index_corruption_do_not_fall_back_to_scan() {
         let unread = UnreadableIndexes::default();
         let one = of(1, 1);
         let others = [

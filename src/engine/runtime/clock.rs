@@ -162,7 +162,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn system_clock_shows_this_century_and_never_runs_backwards() {
+    fn system_clock_has_a_plausible_date_and_monotonic_time_starts_near_zero() {
         let clock = SystemClock::new();
         assert!(clock.now() > Timestamp(1_700_000_000_000));
         let before = clock.monotonic_ms();
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn within_gives_up_on_what_never_ends() {
+    async fn within_ms_times_out_only_on_a_pending_future() {
         assert_eq!(within_ms(1, std::future::pending::<()>()).await, None);
         assert_eq!(within_ms(60_000, async { 7 }).await, Some(7));
     }

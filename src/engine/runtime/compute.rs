@@ -336,7 +336,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn run_background_has_threads_of_its_own_where_there_are_some() {
+    async fn background_jobs_use_dedicated_threads_if_configured() {
         let name = || std::thread::current().name().unwrap_or_default().to_owned();
         let alone = pool(1);
         assert_eq!(
@@ -354,7 +354,7 @@ mod tests {
 
     #[cfg(target_os = "linux")]
     #[tokio::test]
-    async fn run_background_stands_back_and_queries_do_not() {
+    async fn only_background_threads_run_at_lower_priority() {
         let niceness = || rustix::process::getpriority_process(None).unwrap_or(-1);
         let before = niceness();
         let both = pool(1).with_background(1).expect("threads start");
@@ -366,7 +366,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn run_sized_of_few_bytes_stays_on_the_calling_thread() {
+    async fn small_job_runs_on_the_calling_thread() {
         let pool = pool(1);
         let here = std::thread::current().id();
         for (bytes, stays) in [(0, true), (SMALL_BYTES, true), (SMALL_BYTES + 1, false)] {

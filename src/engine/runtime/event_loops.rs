@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn connections_stay_on_the_runtime_that_serves_where_there_are_no_loops() {
+    async fn connections_use_the_current_runtime_without_event_loops() {
         let assigned = EventLoops::default().assign();
         assert_eq!(assigned.runtime.id(), Handle::current().id());
     }

@@ -2,7 +2,7 @@
 //!
 //! A test arms one in a real server process with `ELACSYM_TEST_FAILPOINT=POINT=ACTION@HIT`. For example,
 //! `w3=die-before@20` aborts on the 20th hit of `w3`, before the enclosed operation; `@20+` fires on every hit from the
-//! 20th on. `docs/reliability.md` lists each point's operation and guarantees.
+//! 20th on. `docs/failpoints.md` lists each point's operation and guarantees.
 //!
 //! Failpoints require debug assertions. In release builds [`Arrival`] is empty and [`InjectedError`] uninhabited, so the
 //! branches on them compile away; the variable is not read.
@@ -333,7 +333,7 @@ mod armed {
         use super::*;
 
         #[test]
-        fn order_well_formed_is_read() {
+        fn valid_failpoint_spec_is_parsed() {
             for point in FailPoint::ALL {
                 for action in Action::ALL {
                     for (hit, lasting) in [("1", false), ("20+", true)] {
@@ -347,7 +347,7 @@ mod armed {
         }
 
         #[test]
-        fn order_malformed_is_refused_with_what_was_expected() {
+        fn malformed_failpoint_spec_is_refused_with_the_expected_form() {
             for (text, expected) in [
                 ("", "POINT=ACTION@HIT"),
                 ("w3", "POINT=ACTION@HIT"),
@@ -364,7 +364,7 @@ mod armed {
         }
 
         #[test]
-        fn order_strikes_once_unless_it_lasts() {
+        fn failpoint_fires_once_or_repeatedly_with_a_plus_suffix() {
             let once = parse("w1=error-before@2").expect("an order");
             let struck: Vec<bool> = (1..=4).map(|arrival| once.strikes(arrival)).collect();
             assert_eq!(struck, [false, true, false, false]);
@@ -374,7 +374,7 @@ mod armed {
         }
 
         #[tokio::test]
-        async fn arrival_unarmed_does_nothing() {
+        async fn unarmed_failpoint_does_nothing() {
             let arrival = reach(FailPoint::W1);
             assert_eq!(arrival.before().await, None);
             assert_eq!(arrival.after_blocking(), None);

@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn future_that_wakes_itself_runs_again_without_its_task() {
+    fn self_waking_future_is_repolled_without_waking_its_task() {
         let wakes = Arc::new(Wakes::default());
         let waker = Waker::from(Arc::clone(&wakes));
         let (polls, future) = self_waking(POLLS_MAX - 1);
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn future_that_never_rests_lets_others_run() {
+    fn self_waking_future_yields_at_the_poll_limit() {
         let wakes = Arc::new(Wakes::default());
         let waker = Waker::from(Arc::clone(&wakes));
         let (polls, future) = self_waking(usize::MAX);
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn wake_from_elsewhere_reaches_the_task_of_the_last_poll() {
+    fn external_wake_uses_the_latest_waker() {
         let (first, last) = (Arc::new(Wakes::default()), Arc::new(Wakes::default()));
         let (sender, receiver) = oneshot::channel();
         let mut future = std::pin::pin!(RepollFuture::new(receiver));

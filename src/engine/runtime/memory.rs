@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_is_the_least_limit_of_the_own_group_and_those_above_it() {
+    fn memory_is_the_lowest_limit_of_the_cgroup_and_its_ancestors() {
         let machine = ("proc/meminfo", "MemTotal: 2048 kB\n");
         let own = ("proc/self/cgroup", "0::/a.slice/b.service\n");
         let (slice, service) = (

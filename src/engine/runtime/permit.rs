@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn reserve_most_of_more_than_all_is_all() {
+    async fn clamped_reservation_over_the_budget_takes_the_whole_budget() {
         let budget = MemoryBudget::new("rows", 8 << 10, NEVER_MS);
         let permit = budget.reserve_clamped(u64::MAX).await.expect("all of it");
         assert_eq!((permit.bytes(), budget.free_bytes()), (8 << 10, 0));

@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn free_turn_goes_to_the_key_that_holds_fewest_then_to_the_longest_waiting() {
+    async fn freed_permit_goes_to_the_key_with_fewest_permits_then_the_longest_waiting() {
         let semaphore = semaphore(3, 3);
         let mut held = vec![
             taken(&semaphore, 1),
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn key_that_holds_all_it_may_leaves_the_rest_to_others() {
+    async fn key_at_its_limit_does_not_block_other_keys() {
         let semaphore = semaphore(2, 1);
         let held = taken(&semaphore, 1);
         let mut second = waiting(&semaphore, 1);
@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn wait_where_no_place_is_left_takes_that_of_who_has_most() {
+    async fn full_queue_evicts_the_newest_waiter_of_the_key_with_most_waiters() {
         let semaphore = FairSemaphore::new(SemaphoreLimits {
             total: 1,
             per_key: 1,
@@ -344,7 +344,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn wait_that_is_dropped_takes_no_turn() {
+    async fn cancelled_waiter_does_not_leak_a_permit() {
         let semaphore = semaphore(1, 1);
         let held = taken(&semaphore, 1);
         drop(waiting(&semaphore, 2));
@@ -358,7 +358,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn take_without_a_turn_in_time_or_a_place_to_wait_says_who_is_busy() {
+    async fn timeout_or_full_queue_reports_whether_the_key_or_the_semaphore_is_busy() {
         for (waiting, wait_ms) in [(0, NEVER_MS), (1, 1)] {
             let semaphore = FairSemaphore::new(SemaphoreLimits {
                 total: 2,

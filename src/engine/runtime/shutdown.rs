@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn trigger_reaches_clones_before_and_after() {
+    async fn trigger_wakes_current_and_later_waiters_on_a_clone() {
         let shutdown = Shutdown::new();
         let clone = shutdown.clone();
         let mut waiting = Box::pin(clone.triggered());
@@ -127,7 +127,7 @@ mod tests {
 
     #[cfg(unix)]
     #[tokio::test]
-    async fn listening_ends_when_triggered_otherwise() {
+    async fn signal_listener_ends_on_a_shutdown_without_a_signal() {
         let shutdown = Shutdown::new();
         let listening = listen_for_signals(shutdown.clone()).expect("handlers");
         shutdown.trigger();

@@ -192,7 +192,7 @@ impl Setup {
 }
 
 #[tokio::test]
-async fn footer_asked_by_many_at_once_and_later_costs_one_request() {
+async fn concurrent_and_repeated_footer_reads_cost_one_request() {
     let setup = Setup::new().await;
     let reader = setup.reader();
     let footers = join_all((0..8).map(|_| reader.footer())).await;
@@ -233,7 +233,7 @@ async fn footer_pushed_out_by_others_is_read_again() {
 }
 
 #[tokio::test]
-async fn scan_beyond_its_share_is_fetched_again_and_the_reads_of_rows_are_not() {
+async fn oversized_scan_is_refetched_and_does_not_evict_id_blocks() {
     let setup = Setup::new().await;
     let all = RowMask::all(N_ROWS as usize);
     let ids: Vec<DocId> = (0..N_ROWS).map(|row| DocId::Uint(row * 2)).collect();
@@ -269,7 +269,7 @@ async fn scan_beyond_its_share_is_fetched_again_and_the_reads_of_rows_are_not() 
 }
 
 #[tokio::test]
-async fn footer_damaged_on_its_way_is_fetched_once_more() {
+async fn footer_corrupted_in_transit_is_refetched_once() {
     let setup = Setup::new().await;
     setup.faulty.script_reads([(1, ReadFault::Flip(20))]);
     assert!(setup.reader().footer().await.is_ok());
@@ -277,7 +277,7 @@ async fn footer_damaged_on_its_way_is_fetched_once_more() {
 }
 
 #[tokio::test]
-async fn footer_damaged_in_the_store_is_corrupted_and_named() {
+async fn corrupt_stored_footer_fails_with_the_object_name() {
     let setup = Setup::new().await;
     let (path, place) = (&setup.segment.index.path, setup.segment.footer);
     setup.damage(path, place.offset + place.bytes / 2).await;
@@ -289,7 +289,7 @@ async fn footer_damaged_in_the_store_is_corrupted_and_named() {
 }
 
 #[tokio::test]
-async fn find_gives_the_row_of_each_id_and_asks_only_where_it_may_be() {
+async fn find_maps_ids_to_rows_and_reads_nothing_for_ids_out_of_range() {
     let setup = Setup::new().await;
     let reader = setup.reader();
     let outside = [DocId::Uint(N_ROWS * 2), DocId::Uint(u64::MAX)];
@@ -343,7 +343,7 @@ async fn columns_of_all_and_of_some_rows_equal_what_was_sealed() {
 }
 
 #[tokio::test]
-async fn vectors_come_from_the_pages_with_wanted_rows_alone() {
+async fn vector_read_fetches_only_pages_with_requested_rows() {
     let setup = Setup::new().await;
     let reader = setup.reader();
     let n_rows = N_ROWS as usize;
@@ -379,7 +379,7 @@ async fn vectors_come_from_the_pages_with_wanted_rows_alone() {
 }
 
 #[tokio::test]
-async fn damage_of_the_documents_is_corrupted_and_named() {
+async fn corrupt_parquet_file_fails_with_the_object_name() {
     let setup = Setup::new().await;
     let path = &setup.segment.parquet.path;
     setup.damage(path, setup.segment.parquet.bytes / 2).await;
@@ -401,7 +401,7 @@ async fn damage_of_the_documents_is_corrupted_and_named() {
 }
 
 #[tokio::test]
-async fn missing_objects_are_said_to_be_missing() {
+async fn missing_segment_file_fails_with_object_missing_and_its_path() {
     let setup = Setup::new().await;
     let reader = setup.reader();
     reader.footer().await.expect("still there");

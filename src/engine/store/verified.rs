@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn read_of_bytes_that_arrive_wrong_once_is_right_and_twice_is_corrupted() {
+    async fn corrupt_read_is_retried_once_and_then_reported() {
         let inner: Arc<dyn Bucket> = Arc::new(ObjectBucket::memory());
         inner
             .put("k", Bytes::from_static(b"whole"))
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn read_of_damaged_bytes_that_are_gone_the_next_time_is_corrupted_not_missing() {
+    async fn corrupt_object_that_is_gone_on_retry_is_reported_corrupt_not_missing() {
         let reads = std::cell::Cell::new(0);
         let read = async || {
             reads.set(reads.get() + 1);

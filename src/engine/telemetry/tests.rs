@@ -86,7 +86,7 @@ fn recorded_values_are_rendered() {
 }
 
 #[test]
-fn outcomes_are_rendered_before_they_happen() {
+fn wal_outcome_counters_are_rendered_at_zero() {
     let metrics = metrics();
     for outcome in ["committed", "failed", "unknown"] {
         shows(

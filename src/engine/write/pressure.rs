@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn crowding_delays_from_twice_the_most_segments_up_to_the_longest_delay() {
+    fn write_delay_grows_to_a_cap_once_small_segments_exceed_twice_the_limit() {
         for (n_small, expected) in [
             (0, 0),
             (32, 0),
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn pressure_grows_from_none_over_delay_to_refusal() {
+    fn growing_tail_first_delays_and_then_refuses_writes() {
         let cases = [
             (0, Pressure::None),
             (99, Pressure::None),

@@ -31,7 +31,7 @@ fn patch(id: i64) -> WriteRequest {
 }
 
 #[test]
-fn documents_without_room_refuse_the_first_request_for_good_and_later_ones_for_now() {
+fn patch_over_the_read_budget_is_too_large_if_first_in_its_group_else_retryable() {
     let mut state = State::initial(Rotation::default());
     state.schema = Arc::new(NamespaceSchema {
         id_kind: Some(IdKind::Uint),
@@ -89,7 +89,7 @@ fn commit_of(requests: &[WriteRequest]) -> Commit {
 }
 
 #[test]
-fn entry_tells_which_key_wrote_each_document_that_is_left_and_each_delete() {
+fn entry_records_the_author_of_each_surviving_upsert_and_delete() {
     let requests = [
         request("a", &[5, 2], &[9]),
         request("a", &[2], &[]),
@@ -120,7 +120,7 @@ fn entry_tells_which_key_wrote_each_document_that_is_left_and_each_delete() {
 }
 
 #[test]
-fn entry_of_requests_without_keys_names_nobody() {
+fn entry_has_no_authors_for_anonymous_requests() {
     let mut batch = WriteBatch::clone(&request("", &[1], &[2]).batch);
     batch.author = None;
     let requests = [WriteRequest {
@@ -132,7 +132,7 @@ fn entry_of_requests_without_keys_names_nobody() {
 }
 
 #[test]
-fn sparse_rows_that_no_frame_holds_are_refused_alone_and_retryable_in_a_group() {
+fn rows_over_the_frame_limit_are_too_large_alone_and_retryable_in_a_group() {
     let sparse = |rows: i64, attributes: i64| {
         let document = |id| Document {
             id: RawValue::Int(id),

@@ -54,7 +54,7 @@ mod tests {
     const SECRET: &str = "2bb80d537b1da3e38bd30361aa855686bde0eacd7162fef6a25fe97bf527a25b";
 
     #[test]
-    fn key_is_found_by_its_secret_alone_and_named() {
+    fn keyring_returns_the_key_name_only_for_the_exact_secret() {
         let digests = [format!("ci:{}", hex(&digest("other"))), SECRET.to_owned()];
         let keyring = Keyring(
             digests

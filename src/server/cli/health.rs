@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn health_is_what_the_server_says_and_an_error_without_one() {
+    fn health_succeeds_only_if_the_server_reports_ready() {
         for (answer, is_ready) in [
             ("HTTP/1.1 200 OK\r\n\r\nok", true),
             ("HTTP/1.1 503 Service Unavailable\r\n\r\n", false),

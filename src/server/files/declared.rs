@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_stand_for_the_dates_that_programs_write_so() {
+    fn serial_dates_and_unix_timestamps_are_coerced_to_datetimes() {
         let noon = "2024-01-01T12:00:00.000Z";
         for written in [
             RawValue::Float(45_292.5),
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn text_of_a_number_becomes_the_number_where_one_is_declared() {
+    fn numeric_string_is_coerced_to_the_declared_number_type() {
         assert_eq!(read(ScalarType::Float, text("12.5")), RawValue::Float(12.5));
         assert_eq!(read(ScalarType::Int, text(" 7 ")), RawValue::Int(7));
         assert_eq!(read(ScalarType::Int, text("")), RawValue::Null);

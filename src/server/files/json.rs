@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn documents_are_found_however_a_file_is_laid_out() {
+    fn ndjson_arrays_and_multiline_json_split_into_documents() {
         let (a, b) = (
             r#"{"id":1,"t":"a]}\"\n,["}"#,
             r#"{"id":2,"v":[1,2],"o":{"x":{}}}"#,
@@ -235,14 +235,14 @@ mod tests {
     }
 
     #[test]
-    fn broken_line_harms_no_other() {
+    fn malformed_line_does_not_swallow_the_next_line() {
         let text = "{\"id\":1}\n{\"id\":2,\"t\":\"\n{\"id\":3}\n";
         let lines: Vec<u64> = split(text).into_iter().map(|(line, _)| line).collect();
         assert_eq!(lines, [1, 2, 3]);
     }
 
     #[test]
-    fn pieces_are_the_same_however_the_text_comes() {
+    fn piece_sizes_do_not_depend_on_input_chunking() {
         let line = format!("{{\"id\":1,\"t\":\"{}\"}}\n", "x".repeat(1_000));
         let text = line.repeat(20_000);
         let of_step = |step: usize| {

@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn text_is_the_same_in_each_encoding_however_it_comes() {
+    fn detected_encodings_decode_to_the_same_text_at_any_chunk_size() {
         let text = "id,name\r\n1,Müller – 5 €\r\n";
         let wide = |order: fn(u16) -> [u8; 2], mark: bool| -> Vec<u8> {
             let mark = mark.then_some('\u{feff}');
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_and_unknown_encodings_are_told() {
+    fn invalid_bytes_and_unsupported_encodings_are_reported() {
         for (text, place) in [
             (&b"1,\xc3\xa9\n2,\xff\n"[..], "line 2: byte 0xff"),
             (b"1,\xeb\n2,s\xc3\xa9s\xc3\xb4\n", "line 1: byte 0xeb"),

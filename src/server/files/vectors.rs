@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn npy_cut_anywhere_is_refused() {
+    fn npy_truncated_anywhere_is_refused() {
         let v1 = npy_file("<f4", "(3, 2)", &[0; 24]);
         // Version 2 has a four-byte header length.
         let v2 = [NPY_MAGIC, &[2, 0], &v1[8..10], &[0, 0], &v1[10..]].concat();

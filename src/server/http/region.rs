@@ -32,7 +32,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn region_before_a_path_is_passed_over() {
+    fn region_prefix_is_stripped_from_the_path() {
         for (sent, found) in [
             (
                 "/gcp-us-central1/v2/namespaces/x/query?a=/b",

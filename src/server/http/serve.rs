@@ -277,7 +277,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn stop_answers_open_requests_ends_idle_connections_and_accepts_no_more() {
+    async fn shutdown_drains_requests_closes_idle_connections_and_refuses_new_ones() {
         let (begun, gate) = (Arc::new(Semaphore::new(0)), Arc::new(Semaphore::new(0)));
         let handler = {
             let (begun, gate) = (Arc::clone(&begun), Arc::clone(&gate));

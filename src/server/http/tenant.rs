@@ -1,4 +1,4 @@
-//! A request's access to its namespace. Handlers query and write only through it, so policies and quotas hold on every route.
+//! A request's access to its namespace. Its queries and writes apply the row policy and the quotas.
 
 use std::sync::Arc;
 
@@ -287,7 +287,7 @@ mod tests {
     use crate::error::{ErrorKind, Fact};
 
     #[test]
-    fn progress_of_an_index_build_does_not_tell_the_number_of_rows() {
+    fn redacted_index_building_error_hides_the_row_count() {
         let error = Error::new(ErrorKind::Unavailable, Code::IndexBuilding, "7 of 9 rows")
             .with_fact(Fact::Rows(9));
         let error = redact(Err(error.with_retry_after_ms(5))).expect_err("still an error");

@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn complaints_of_the_cache_disk_are_told_ever_more_seldom() {
+    fn repeated_disk_cache_errors_are_logged_with_exponential_backoff() {
         let lines = logged_of("info", LogFormat::Text, || {
             for _ in 0..100 {
                 tracing::error!(target: "foyer_storage::engine", "no space left");
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn level_that_is_no_filter_is_refused() {
+    fn invalid_log_level_is_refused() {
         for level in ["inf", "", "info,elacsym=loud", "elacsym"] {
             let error = parse_filter(level).expect_err(level);
             assert_eq!(error.code(), Code::InvalidConfig);

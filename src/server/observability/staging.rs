@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn spans_arrive_unchanged_after_the_delay_when_many_and_at_shutdown() {
+    async fn staged_spans_are_forwarded_unchanged_on_timer_threshold_and_shutdown() {
         let (direct, staged) = (Recorder::default(), Recorder::default());
         let provider = SdkTracerProvider::builder()
             .with_span_processor(direct.clone())

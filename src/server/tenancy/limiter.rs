@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn flood_passes_at_the_rate_after_one_second_of_burst() {
+    fn limiter_admits_a_one_second_burst_then_the_configured_rate() {
         for (limit, servers, expected) in [
             (10.0, 1, 110),
             (10.0, 2, 55),

@@ -179,7 +179,7 @@ fn has_later_segment(checkpoint: &Checkpoint) -> bool {
 }
 
 #[tokio::test]
-async fn backups_beside_writes_and_merges_all_restore_to_their_states() {
+async fn backups_taken_during_writes_and_compactions_restore_to_their_seq() {
     let (mut n_writes, mut n_later, mut n_equal) = (0, 0, 0);
     // Each backup reads the manifests of all others, so short series are quicker.
     for seed in 0..20 {
@@ -258,7 +258,7 @@ async fn fork_in_every_way(seed: u64) -> u32 {
 }
 
 #[tokio::test]
-async fn snapshots_branches_and_copies_beside_writes_and_merges_hold_a_state_and_go_on() {
+async fn snapshots_and_forks_taken_during_writes_and_compactions_are_consistent() {
     let mut n_later = 0;
     for seed in 0..6 {
         n_later += fork_in_every_way(seed).await;
@@ -268,7 +268,7 @@ async fn snapshots_branches_and_copies_beside_writes_and_merges_hold_a_state_and
 }
 
 #[tokio::test]
-async fn fork_that_failed_on_a_later_segment_is_reaped() {
+async fn failed_fork_with_a_segment_newer_than_its_checkpoint_is_reaped() {
     let mut rig = Rig::with(forgetful);
     fill(&rig).await;
     rig.write(books(0..1, 9)).await;

@@ -103,7 +103,7 @@ async fn act(rig: &mut Rig, below: &impl Fn(u64) -> u64) {
 }
 
 #[tokio::test]
-async fn copy_equals_the_query_across_schema_changes_restores_expiry_and_maintenance() {
+async fn applied_changes_reproduce_the_query_result_over_random_histories() {
     let queries = [
         json!({}),
         json!({"filters": ["a", "NotEq", 1]}),
@@ -149,7 +149,7 @@ async fn listed(rig: &Rig, query: Value) -> String {
 }
 
 #[tokio::test]
-async fn attribute_or_option_that_came_after_since_counts_as_it_would_have_then() {
+async fn since_query_may_use_attributes_and_index_options_added_later() {
     let mut rig = Rig::new();
     let rows =
         json!([{"id": 1, "note": "red fox"}, {"id": 3, "note": "red"}, {"id": 4, "note": "blue"}]);
@@ -230,7 +230,7 @@ async fn dropped_attribute_changes_the_documents_that_had_it() {
 }
 
 #[tokio::test]
-async fn row_that_moved_up_and_expired_without_a_commit_leaves_a_ranked_result() {
+async fn ranked_changes_track_successive_expiries_without_a_commit() {
     let rig = Rig::new();
     let rows = (1..5).map(|id| json!({"id": id, "$ttl_seconds": id}));
     rig.write(json!({"upsert_rows": Value::from_iter(rows)}))
@@ -285,7 +285,7 @@ async fn restricted(rig: &Rig, filter: Value, since: u64) -> String {
 }
 
 #[tokio::test]
-async fn access_given_or_taken_through_a_hidden_attribute_is_reported_and_nothing_else() {
+async fn restricted_feed_reports_only_visibility_changes_of_hidden_attributes() {
     let mut rig = Rig::new();
     let rows = |readers: [&[&str]; 4]| {
         Value::from_iter(

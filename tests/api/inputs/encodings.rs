@@ -42,7 +42,7 @@ const BODIES: [(&str, &str, &str); 7] = [
 ];
 
 #[tokio::test]
-async fn body_in_another_encoding_is_refused_by_its_name_and_a_byte_order_mark_is_skipped() {
+async fn non_utf8_body_is_refused_naming_its_encoding_and_a_utf8_bom_is_skipped() {
     let app = app(&[]).await;
     let vectors = json!({"upsert_rows": [{"id": 1, "t": "é", "vector": [1, 1]}], "distance_metric": "cosine_distance"});
     post(&app, "/v2/namespaces/v", &vectors).await;
@@ -115,7 +115,7 @@ async fn body_in_another_encoding_is_refused_by_its_name_and_a_byte_order_mark_i
 }
 
 #[tokio::test]
-async fn half_of_a_surrogate_pair_is_the_replacement_character_in_texts_and_refused_in_ids() {
+async fn lone_surrogate_is_replaced_in_text_and_refused_in_ids() {
     let app = app(&[]).await;
     let write = r#"{"upsert_rows": [{"id": "a\ud83d\ude00", "t": "cut \ud83d", "l": ["\ude00", "\u00e9"], "s": {"\ud83d": 1}},
         {"id": "b", "t": "\\ud83d"}], "schema": {"s": {"type": "{}f16", "sparse_knn": {"distance_metric": "dot_product"}}}}"#;

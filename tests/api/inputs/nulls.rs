@@ -6,7 +6,7 @@ use super::{PLACES, WRITE, ask, bring, found, post};
 use crate::app;
 
 #[tokio::test]
-async fn missing_value_matches_no_test_of_a_text_filter_but_is_null() {
+async fn sql_filter_treats_missing_values_with_three_valued_logic() {
     let app = app(&[]).await;
     let schema = json!({
         "t": "string", "i": "int", "u": "uint", "f": "float", "d": "datetime", "b": "bool", "x": "uuid",
@@ -103,7 +103,7 @@ async fn missing_value_matches_no_test_of_a_text_filter_but_is_null() {
 }
 
 #[tokio::test]
-async fn text_filter_in_a_write_matches_what_it_finds() {
+async fn sql_filter_in_a_write_skips_documents_with_missing_values() {
     for (place, way) in PLACES {
         let app = app(&[]).await;
         let rows = json!([{"id": 1, "n": 1}, {"id": 2, "n": 200}, {"id": 3}]);
@@ -154,7 +154,7 @@ async fn text_filter_in_a_write_matches_what_it_finds() {
 }
 
 #[tokio::test]
-async fn condition_on_words_or_patterns_holds_wherever_the_document_lies() {
+async fn token_fuzzy_regex_and_glob_delete_conditions_match_in_tail_and_segments() {
     for (place, way) in PLACES {
         let app = app(&[]).await;
         let schema = json!({

@@ -6,7 +6,7 @@ use super::{PLACES, QUERY, WRITE, ask, bring, found, post, refused, rows, types}
 use crate::app;
 
 #[tokio::test]
-async fn numbers_of_a_new_attribute_are_floats_if_one_is() {
+async fn new_attribute_with_mixed_integers_and_floats_is_inferred_as_float() {
     let float = json!({"a": "float", "id": "uint"});
     let floats = json!({"a": "[]float", "id": "uint"});
     for (write, expected, values) in [
@@ -103,7 +103,7 @@ async fn numbers_of_a_new_attribute_are_floats_if_one_is() {
 }
 
 #[tokio::test]
-async fn integer_written_as_float_is_that_integer() {
+async fn whole_float_is_accepted_as_an_integer_in_values_ids_and_filters() {
     for (place, way) in PLACES {
         let app = app(&[]).await;
         let schema = r#""schema": {"i": "int", "u": "uint", "is": "[]int", "us": "[]uint"}"#;
@@ -152,7 +152,7 @@ async fn integer_written_as_float_is_that_integer() {
 }
 
 #[tokio::test]
-async fn fraction_or_float_that_lost_digits_is_no_integer() {
+async fn fractional_or_imprecise_float_is_refused_as_an_integer() {
     let app = app(&[]).await;
     let declare =
         json!({"schema": {"i": "int", "is": "[]int", "u": "uint"}, "upsert_rows": [{"id": 1}]});
@@ -211,7 +211,7 @@ async fn fraction_or_float_that_lost_digits_is_no_integer() {
 }
 
 #[tokio::test]
-async fn number_that_json_has_not_is_refused_by_row_id_and_attribute() {
+async fn nan_and_infinity_are_refused_with_their_row_id_and_attribute() {
     let app = app(&[]).await;
     for (body, place) in [
         (
@@ -280,7 +280,7 @@ async fn number_that_json_has_not_is_refused_by_row_id_and_attribute() {
 }
 
 #[tokio::test]
-async fn averages_and_extremes_are_the_same_wherever_the_documents_lie() {
+async fn avg_min_max_and_percentiles_are_the_same_in_tail_and_segments() {
     let app = app(&[]).await;
     let rows: Vec<Value> = (1..=9_u64)
         .map(|id| match id {

@@ -13,7 +13,7 @@ async fn nearest(app: &axum::Router) -> Value {
 }
 
 #[tokio::test]
-async fn lists_of_one_length_become_vectors_by_a_schema_alone() {
+async fn schema_only_write_converts_equal_length_lists_to_vectors() {
     for (place, way) in PLACES {
         let app = app(&[]).await;
         let rows =
@@ -104,7 +104,7 @@ async fn lists_of_one_length_become_vectors_by_a_schema_alone() {
 }
 
 #[tokio::test]
-async fn lists_that_are_no_vectors_stay_lists() {
+async fn vector_conversion_is_refused_for_missing_uneven_or_non_numeric_lists() {
     let app = app(&[]).await;
     let rows = json!([{"id": 1, "a": [1, 2], "b": [1], "t": ["x"]}, {"id": 2, "a": [1, 2], "b": [1, 2], "t": ["y"]}, {"id": 3, "b": [1]}]);
     post(&app, WRITE, &json!({"upsert_rows": rows})).await;
@@ -159,7 +159,7 @@ async fn rows_and_types(app: &axum::Router) -> [Value; 2] {
 }
 
 #[tokio::test]
-async fn lists_of_more_documents_than_one_write_may_patch_stay_lists() {
+async fn vector_conversion_is_refused_above_the_patch_row_limit() {
     let app = app(&[]).await;
     let ids: Vec<u64> = (0..50_001).collect();
     let columns = json!({"id": ids, "a": vec![[1]; ids.len()]});

@@ -171,7 +171,7 @@ fn answer(socket: &mut BufReader<TcpStream>) -> (u16, String) {
 const ZSTD: &str = "Content-Encoding: zstd\r\n";
 
 #[test]
-fn upload_that_expands_is_refused_or_loads_in_bounded_memory_while_others_are_served() {
+fn decompression_bomb_is_refused_or_loads_in_bounded_memory() {
     let server = Server::start();
     for (at, upload) in all().into_iter().enumerate() {
         let mut headers = server.tenant(&format!("t{at}"), "write");
@@ -186,7 +186,7 @@ fn upload_that_expands_is_refused_or_loads_in_bounded_memory_while_others_are_se
 }
 
 #[test]
-fn requests_that_stay_open_take_neither_the_memory_nor_the_disk_of_others() {
+fn stalled_requests_cannot_exhaust_memory_or_disk() {
     let server = Server::start();
     let headers = server.tenant("reader", "read") + "Expect: 100-continue\r\n";
     let idle = [(); 8].map(|()| {

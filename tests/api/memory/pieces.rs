@@ -24,7 +24,7 @@ async fn load(app: &axum::Router, parameters: &str, file: Vec<u8>) -> Value {
 }
 
 #[tokio::test]
-async fn text_that_a_file_repeats_is_cut_by_its_decoded_size() {
+async fn repeated_text_in_columnar_files_is_split_into_commits_by_decoded_size() {
     let parameters = "format=arrow&number_rows=true&schema=%7B%22t%22:%7B%22type%22:%22string%22,%22filterable%22:false%7D%7D";
     for file in [
         parquet_dictionary(9),
@@ -45,12 +45,12 @@ async fn text_that_a_file_repeats_is_cut_by_its_decoded_size() {
 }
 
 #[tokio::test]
-async fn schema_of_the_greatest_depth_is_read() {
+async fn parquet_schema_at_the_maximum_depth_loads() {
     load(&app(&[]).await, "format=parquet", parquet_nested(47)).await;
 }
 
 #[tokio::test]
-async fn tiny_rows_keep_their_lines_across_pieces() {
+async fn error_line_numbers_stay_correct_across_pieces_of_tiny_rows() {
     let names: String = (1..1_000).map(|at| format!(",c{at}")).collect();
     let rows = |row: &str, n_rows: usize| row.repeat(n_rows - 1) + "{,x\n";
     for (format, file, line) in [
@@ -82,7 +82,7 @@ async fn tiny_rows_keep_their_lines_across_pieces() {
 }
 
 #[tokio::test]
-async fn sparse_rows_below_a_wide_one_are_written_in_small_batches() {
+async fn sparse_rows_after_a_wide_row_are_split_into_several_commits() {
     let wide: String = (0..1_000).map(|at| format!(",\"a{at}\":true")).collect();
     let sparse: String = (1..9_000).map(|id| format!("{{\"id\":{id}}}\n")).collect();
     let report = load(

@@ -131,7 +131,7 @@ fn assert_refused(upload: Result<OpenRequest, (u16, String)>, status: u16, says:
 }
 
 #[tokio::test]
-async fn stalled_bodies_of_a_key_take_only_its_share_until_they_end() {
+async fn stalled_request_bodies_hold_at_most_their_keys_memory_share() {
     let (app, [a, b]) = server().await;
     let mut open = Vec::new();
     while let Ok(stalled) = OpenRequest::start(&app, &a, QUERY, vec![b' '; MIB]).await {
@@ -183,7 +183,7 @@ async fn stalled_bulk_loads_of_an_operator_leave_memory_for_queries() {
 }
 
 #[tokio::test]
-async fn files_of_a_namespace_stop_at_its_room_together() {
+async fn spooled_uploads_of_a_namespace_share_its_storage_quota() {
     let (app, [a, b]) = server().await;
     admin(
         &app,
@@ -203,7 +203,7 @@ async fn files_of_a_namespace_stop_at_its_room_together() {
 }
 
 #[tokio::test]
-async fn files_stop_at_the_limit_of_the_server_and_at_a_share_of_it_for_a_key() {
+async fn spooled_uploads_obey_the_server_limit_and_the_per_key_share() {
     let (app, [a, b]) = server().await;
     assert_refused(
         spool(&app, "", "a", SPOOL_MIB + 1).await,
@@ -217,7 +217,7 @@ async fn files_stop_at_the_limit_of_the_server_and_at_a_share_of_it_for_a_key() 
 }
 
 #[tokio::test]
-async fn upload_ends_before_its_first_piece_if_its_key_is_revoked() {
+async fn spooled_upload_fails_with_401_if_its_key_is_revoked_meanwhile() {
     let (app, [a, _]) = server().await;
     let upload = spool(&app, &a, "a", 1).await.expect("a valid key");
     admin(&app, "DELETE", "/v1/admin/keys/a", Value::Null).await;

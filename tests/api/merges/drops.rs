@@ -97,7 +97,7 @@ async fn values_that_the_branch_dropped_stay_in_the_source_through_every_later_m
 }
 
 #[tokio::test]
-async fn value_that_the_branch_sets_again_after_its_drop_conflicts_only_with_another() {
+async fn value_rewritten_after_a_branch_drop_conflicts_only_if_the_source_changed_it() {
     let rig = shared(&json!(1), false).await;
     rig.write(patch(json!([{"id": 2, "x": 7}]))).await;
     rig.write_to("b", drop_x()).await;
@@ -127,7 +127,7 @@ async fn attribute_that_both_sides_dropped_is_compared_as_a_new_one() {
 }
 
 #[tokio::test]
-async fn attribute_that_the_source_lost_in_a_restore_returns_with_whole_documents() {
+async fn merge_brings_back_an_attribute_that_the_source_lost_in_a_restore() {
     for [red, blue, _] in shapes() {
         let rig = Rig::new();
         branched(&rig, upsert(json!([{"id": 1}]))).await;
@@ -146,7 +146,7 @@ async fn attribute_that_the_source_lost_in_a_restore_returns_with_whole_document
 }
 
 #[tokio::test]
-async fn merge_that_was_undone_returns_with_the_undo_of_that_undo_and_not_with_another_merge() {
+async fn undone_merge_is_reapplied_by_undoing_the_undo_but_not_by_merging_again() {
     let rig = Rig::with(|options| options.history_ms = u64::MAX);
     branched(&rig, upsert(json!([{"id": 1}]))).await;
     rig.write_to("b", upsert(json!([{"id": 2}]))).await;

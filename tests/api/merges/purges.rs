@@ -36,7 +36,7 @@ fn operation(id: u64, change: &str) -> Option<Value> {
 }
 
 #[tokio::test]
-async fn merge_gives_one_result_whichever_side_was_purged() {
+async fn merge_result_is_the_same_whichever_side_was_purged() {
     for purged in [&[][..], &["t"], &["b"], &["t", "b"]] {
         let rig = Rig::with(|options| options.expiry_grace_ms = 0);
         let rows = CASES.map(|(id, ..)| json!({"id": id, "$ttl_seconds": (id >= 10).then_some(1)}));
@@ -69,7 +69,7 @@ async fn merge_gives_one_result_whichever_side_was_purged() {
 }
 
 #[tokio::test]
-async fn soft_delete_and_restore_in_the_branch_both_arrive() {
+async fn merge_carries_a_soft_delete_and_a_later_restore() {
     for purges in [false, true] {
         let rig = Rig::new();
         branched(&rig, upsert(json!([{"id": 1, "n": 1}]))).await;
@@ -86,7 +86,7 @@ async fn soft_delete_and_restore_in_the_branch_both_arrive() {
 }
 
 #[tokio::test]
-async fn hidden_document_that_the_source_would_refuse_arrives_as_a_delete() {
+async fn hidden_document_that_violates_the_source_schema_merges_as_a_delete() {
     let rig = Rig::new();
     branched(&rig, upsert(json!([{"id": 1}]))).await;
     rig.write(

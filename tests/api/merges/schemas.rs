@@ -53,7 +53,7 @@ async fn merge_refuses_what_a_write_would_and_changes_nothing() {
 }
 
 #[tokio::test]
-async fn refusal_of_the_last_document_precedes_the_first_commit() {
+async fn large_merge_validates_every_document_before_its_first_commit() {
     let rig = Rig::new();
     let loose = json!({"type": "string", "filterable": false});
     branched(
@@ -77,7 +77,7 @@ async fn refusal_of_the_last_document_precedes_the_first_commit() {
 }
 
 #[tokio::test]
-async fn list_that_was_always_empty_becomes_one_of_objects_on_either_side() {
+async fn empty_list_merges_with_a_list_of_objects_on_either_side() {
     let (empty, objects) = (json!({"id": 1, "l": []}), json!({"id": 2, "l": [{"k": 1}]}));
     let more = json!({"id": 3, "l": []});
     for (first, ours, theirs) in [
@@ -103,7 +103,7 @@ async fn list_that_was_always_empty_becomes_one_of_objects_on_either_side() {
 }
 
 #[tokio::test]
-async fn patch_of_a_document_that_is_older_than_the_vector_merges() {
+async fn patched_document_that_predates_the_vector_attribute_merges() {
     let rig = Rig::new();
     branched(&rig, upsert(json!([{"id": 1, "n": 1}]))).await;
     rig.write(
@@ -116,7 +116,7 @@ async fn patch_of_a_document_that_is_older_than_the_vector_merges() {
 }
 
 #[tokio::test]
-async fn cast_on_both_sides_is_no_change_of_a_document() {
+async fn vector_conversion_on_both_sides_causes_no_merge_conflict() {
     let rig = Rig::new();
     branched(
         &rig,

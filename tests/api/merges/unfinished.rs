@@ -117,7 +117,7 @@ fn values(values: [u64; 3]) -> Value {
 }
 
 #[tokio::test]
-async fn source_gets_the_newest_state_wherever_an_earlier_merge_stalls() {
+async fn stalled_merge_never_overwrites_a_later_merge() {
     // The branch changes nothing more, takes everything back, or changes again.
     for later in [None, Some([0, 0, 0]), Some([2, 0, 2])] {
         for rule in ["refuse", "theirs"] {
@@ -180,7 +180,7 @@ async fn kill(rig: &Rig, seed: usize) {
 }
 
 #[tokio::test]
-async fn merge_after_several_killed_ones_takes_back_their_values_and_options_and_keeps_conflicts() {
+async fn merge_after_killed_merges_replaces_their_writes_and_reports_real_conflicts() {
     let mut rig = Rig::with(forgetful);
     branched(&rig, upsert(values([0, 0, 0]))).await;
     let filterable = |on: bool| json!({"schema": {"n": {"type": "int", "filterable": on}}});

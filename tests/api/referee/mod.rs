@@ -260,7 +260,7 @@ pub(crate) fn setting(name: &str) -> Option<u64> {
 }
 
 #[tokio::test]
-async fn engine_answers_what_the_referee_answers_over_random_histories() {
+async fn engine_matches_the_reference_model_over_random_histories() {
     let mut tally = Tally::default();
     if let Some(number) = setting("ELACSYM_TEST_REFEREE_SEED") {
         History::play(number, true, &mut tally).await;

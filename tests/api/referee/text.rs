@@ -153,7 +153,7 @@ pub(super) fn from_base64(text: &str) -> Option<Vec<u8>> {
 }
 
 #[test]
-fn texts_mean_what_their_standards_say() {
+fn reference_model_converts_timestamps_and_base64_correctly() {
     for (text, ms) in [
         ("1970-01-01", 0),
         ("2024-03-02", 1_709_337_600_000),

@@ -105,7 +105,7 @@ async fn branches_that_share_damaged_indexes_are_repaired_and_merge() {
 }
 
 #[tokio::test]
-async fn snapshot_with_damaged_documents_too_fails_and_is_reported() {
+async fn snapshot_with_corrupt_data_and_index_fails_repair_and_queries() {
     let mut rig = Rig::with(forgetful);
     fill(&rig).await;
     rig.ok("POST", "snapshots", json!({"name": "s"})).await;

@@ -24,7 +24,7 @@ async fn send_keyed(rig: &Rig, path: &str, key: &str, body: &str) -> (u16, Value
 }
 
 #[tokio::test]
-async fn key_from_before_a_restore_or_an_undo_is_refused_on_every_server() {
+async fn idempotency_key_of_a_write_reverted_by_restore_or_undo_is_refused() {
     let writes = [
         (WRITE, r#"{"upsert_rows": [{"id": 2}]}"#),
         ("/v1/namespaces/t/bulk?format=ndjson", r#"{"id": 2}"#),
@@ -77,7 +77,7 @@ fn batch(ids: std::ops::Range<i64>, author: &str) -> WriteBatch {
 }
 
 #[tokio::test]
-async fn undo_voids_only_the_keys_of_its_author_and_range_also_of_a_segment() {
+async fn undo_voids_only_idempotency_keys_of_its_author_and_range_including_runs() {
     let rig = Rig::with(|options| options.bulk_bytes = 192 << 10);
     let name = NamespaceName::parse("t").expect("a name");
     let key = |key| Some(IdempotencyKey { key, body: 1 });

@@ -57,7 +57,7 @@ async fn tenants_are_created_listed_and_changed_under_both_addresses() {
 }
 
 #[tokio::test]
-async fn new_tenant_is_empty_on_every_server_and_takes_any_kind_of_id() {
+async fn new_tenant_is_empty_on_every_server_and_accepts_string_ids() {
     let mut first = Server::new().await;
     first.create("t", Value::Null).await;
     let second = first.another().await;
@@ -85,7 +85,7 @@ async fn new_tenant_is_empty_on_every_server_and_takes_any_kind_of_id() {
 }
 
 #[tokio::test]
-async fn pages_of_tenants_join_namespaces_and_records() {
+async fn tenant_listing_pages_through_both_namespaces_and_tenant_records() {
     let server = Server::new().await;
     for (name, has_record, exists) in [
         ("a", false, true),
@@ -246,7 +246,7 @@ async fn status_reaches_other_servers_with_their_next_refresh() {
 }
 
 #[tokio::test]
-async fn marked_namespace_is_deleted_after_its_grace_period_unless_it_is_reactivated() {
+async fn pending_deletion_takes_effect_after_the_grace_period_unless_reactivated() {
     let mut first = Server::new().await;
     for name in ["t", "spared"] {
         first

@@ -37,7 +37,7 @@ async fn open_server(change: impl FnOnce(&mut Settings)) -> Server {
 }
 
 #[tokio::test]
-async fn open_server_refuses_foreign_pages_on_every_route_without_touching_the_store() {
+async fn open_server_refuses_foreign_origins_and_hosts_without_store_requests() {
     let server = open_server(|settings| settings.server.allowed_origins = vec![APP.into()]).await;
     let known = routes().iter().map(|route| {
         (
@@ -170,7 +170,7 @@ async fn open_server_answers_at_loopback_names_addresses_and_allowed_hosts() {
 }
 
 #[tokio::test]
-async fn server_with_keys_answers_probes_and_clients_at_any_host() {
+async fn server_with_keys_accepts_any_host_header() {
     let server = Server::new().await;
     for path in ["/metrics", "/livez", "/v1/namespaces"] {
         let headers = [
@@ -288,7 +288,7 @@ async fn websocket_takes_its_credential_from_the_subprotocol_of_an_allowed_origi
 }
 
 #[tokio::test]
-async fn websocket_of_an_open_server_refuses_a_rebound_host() {
+async fn websocket_of_an_open_server_refuses_dns_rebinding() {
     serving(open_server(|_| {}).await.app.clone(), async |address| {
         for path in SOCKETS {
             let rebound = [
@@ -302,7 +302,7 @@ async fn websocket_of_an_open_server_refuses_a_rebound_host() {
 }
 
 #[test]
-fn origins_and_hosts_that_could_never_match_fail_the_start() {
+fn invalid_allowed_origins_and_hosts_fail_at_startup() {
     let origins = "server.allowed_origins";
     for (name, value, is_valid) in [
         (

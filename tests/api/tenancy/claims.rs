@@ -21,7 +21,7 @@ async fn stage(change: impl FnOnce(&mut JwtSettings)) -> (Issuer, Server) {
 }
 
 #[tokio::test]
-async fn restrictions_apply_under_any_prefix_at_any_depth_and_together() {
+async fn restriction_claims_apply_under_any_prefix_or_depth_and_combine() {
     let (issuer, server) = stage(|_| {}).await;
     let rows = async |claims: Value| {
         server.query(&issuer.sign(claims), all_rows()).await.ok()["rows"].take()
@@ -92,7 +92,7 @@ async fn required_filter_refuses_tokens_without_one() {
 }
 
 #[tokio::test]
-async fn filter_of_the_settings_takes_claims_only_as_values() {
+async fn jwt_filter_template_substitutes_claims_only_as_values() {
     let template = r#"["Or", [["team", "In", "{org.teams}"], ["n", "Eq", "{level}"]]]"#;
     let (issuer, server) = stage(|jwt| jwt.filter = Some(template.into())).await;
     let sign = |teams: Value, level: Value| {
@@ -134,7 +134,7 @@ async fn filter_of_the_settings_takes_claims_only_as_values() {
 }
 
 #[tokio::test]
-async fn wrong_filter_of_the_settings_fails_the_start() {
+async fn invalid_jwt_filter_template_fails_at_startup() {
     for template in [
         "team = '{team}'",
         r#"["{name}", "Eq", 1]"#,
@@ -185,7 +185,7 @@ async fn claim_that_contains_its_separator_grants_nothing() {
 }
 
 #[tokio::test]
-async fn well_formed_key_set_without_keys_revokes_and_a_broken_one_does_not() {
+async fn jwks_without_usable_keys_revokes_tokens_but_a_malformed_one_does_not() {
     for (set, status) in [
         (r#"{"keys": []}"#, 401),
         (r#"{"keys": [{"kty": "future"}]}"#, 401),

@@ -39,7 +39,7 @@ fn run(dir: &Path, words: &str) -> Result<String, String> {
 }
 
 #[test]
-fn operator_sets_up_a_tenant_whose_secrets_and_documents_stay_out_of_the_log() {
+fn admin_cli_sets_up_a_tenant_without_logging_secrets_or_documents() {
     let (dir, authority) = (tempfile::tempdir().expect("a folder"), Authority::new("a"));
     let dir = dir.path();
     install(dir, authority.issue(), Some(authority.pem()));
@@ -174,7 +174,7 @@ fn operator_sets_up_a_tenant_whose_secrets_and_documents_stay_out_of_the_log() {
 }
 
 #[test]
-fn commands_set_the_limit_of_a_key_and_doctor_names_the_settings_for_browsers() {
+fn cli_sets_a_keys_namespace_limit_and_doctor_lists_allowed_hosts_and_origins() {
     let dir = tempfile::tempdir().expect("a folder");
     let run = |words: &str| run(dir.path(), &format!("{words} --storage-url store")).expect(words);
     run("admin keys create k --role write --namespaces q* --max-namespaces 3");

@@ -129,7 +129,7 @@ async fn exchange(address: SocketAddr, headers: &str) -> String {
 }
 
 #[tokio::test]
-async fn tls_offers_both_http_versions_and_follows_its_files() {
+async fn tls_serves_http1_and_http2_and_reloads_changed_certificates() {
     let (dir, old, new) = (
         tempfile::tempdir().expect("a folder"),
         Authority::new("old"),
@@ -333,7 +333,7 @@ async fn headers_and_connections_above_their_limits_are_refused_with_the_cause()
 }
 
 #[tokio::test]
-async fn refusal_reaches_a_client_that_sends_its_whole_body_first_and_keeps_the_connection() {
+async fn early_refusal_drains_the_request_body_and_keeps_the_connection() {
     let server = Server::new().await;
     server
         .create("slow", json!({"max_requests_per_second": 0.1}))

@@ -127,7 +127,7 @@ async fn every_way_to_create_a_namespace_counts_and_is_refused_at_the_limit() {
 }
 
 #[tokio::test]
-async fn refused_request_takes_no_room_and_a_deleted_name_counts_again_when_it_returns() {
+async fn namespace_limit_ignores_refused_creations_and_counts_recreated_names() {
     let mut server = with_source().await;
     let (key, other) = (limited_key(&server, 1).await, server.another().await);
     for body in [
@@ -247,7 +247,7 @@ async fn default_tier_limits_keys_and_each_subject_but_no_operator() {
 }
 
 #[tokio::test]
-async fn limit_outlives_a_rotation_can_be_changed_and_ends_with_its_key() {
+async fn namespace_limit_survives_key_rotation_is_adjustable_and_ends_with_the_key() {
     let server = Server::new().await;
     write(&server, &limited_key(&server, 1).await, "q1")
         .await
@@ -307,7 +307,7 @@ async fn limit_outlives_a_rotation_can_be_changed_and_ends_with_its_key() {
 }
 
 #[tokio::test]
-async fn key_at_a_large_limit_causes_few_store_requests_and_still_finds_room() {
+async fn refusal_at_the_namespace_limit_is_cheap_and_a_delete_frees_capacity() {
     let server = Server::new().await;
     let key = limited_key(&server, 40).await;
     for n in 0..40 {
@@ -325,7 +325,7 @@ async fn key_at_a_large_limit_causes_few_store_requests_and_still_finds_room() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn key_that_a_failing_store_leaves_without_its_limit_is_reported_as_in_doubt() {
+async fn key_created_without_its_limit_after_a_store_failure_reports_outcome_unknown() {
     let mut outcomes = Vec::new();
     for creates in 0.. {
         let bucket = Arc::new(RefusingBucket::new());

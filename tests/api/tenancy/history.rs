@@ -73,7 +73,7 @@ async fn snapshots_and_backups_each_hold_twice_the_storage_quota() {
 }
 
 #[tokio::test]
-async fn full_backups_that_race_on_two_servers_stay_within_the_quota_and_the_schedule_goes_on() {
+async fn racing_full_backups_obey_the_quota_without_blocking_scheduled_backups() {
     let mut server = Server::on_options(|options| {
         forgetful(options);
         (options.backup.interval_ms, options.backup.keep) = (3_600_000, 1);
@@ -105,7 +105,7 @@ async fn full_backups_that_race_on_two_servers_stay_within_the_quota_and_the_sch
 }
 
 #[tokio::test]
-async fn name_with_a_storage_quota_keeps_only_the_namespace_that_an_undelete_restores() {
+async fn tenant_with_a_storage_quota_retains_only_its_last_deleted_incarnation() {
     let server = Server::on_options(forgetful).await;
     server.create("t", json!({"max_storage_bytes": ROOM})).await;
     let undelete = async || {
@@ -228,7 +228,7 @@ async fn buffered_run_of_a_load_obeys_a_quota_that_is_set_meanwhile() {
 }
 
 #[tokio::test]
-async fn backups_of_a_deleted_tenant_need_an_operator_and_those_of_the_next_do_not() {
+async fn recreated_tenant_cannot_access_the_backups_of_its_predecessor() {
     for is_deleted_by_user in [false, true] {
         let mut server = Server::on_options(forgetful).await;
         server.create("t", json!({})).await;

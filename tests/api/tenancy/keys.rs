@@ -128,7 +128,7 @@ async fn servers_that_race_for_names_create_each_key_once() {
 }
 
 #[tokio::test]
-async fn wrong_key_is_refused_with_its_cause_and_changes_nothing() {
+async fn invalid_key_admin_request_reports_the_cause_and_changes_nothing() {
     let server = Server::new().await;
     for (change, status, cause) in [
         (json!({"name": null}), 422, "name"),
@@ -228,7 +228,7 @@ async fn listing_has_only_the_keys_namespaces_at_every_page_size() {
 }
 
 #[tokio::test]
-async fn open_server_limits_stored_keys_and_a_required_key_closes_it() {
+async fn open_server_enforces_stored_keys_and_auth_required_refuses_anonymous_requests() {
     let mut open = Server::on(Rig::new(), Settings::default()).await;
     let key = open.scoped("k", "read", &["t"]).await;
     open.call("anything", "POST", WRITE, upsert([1])).await.ok();
@@ -388,7 +388,7 @@ async fn health_names_an_unreadable_namespace_only_to_its_own_keys() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn made_up_keys_cause_few_reads_and_a_new_key_still_works_at_once() {
+async fn flood_of_invalid_keys_causes_few_store_reads_and_a_new_key_still_works() {
     let mut first = Server::new().await;
     let second = first.another().await;
     let guess = async |n: u32| {

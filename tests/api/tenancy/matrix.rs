@@ -184,7 +184,7 @@ async fn stage(issuer: &Issuer) -> (Server, Vec<(Level, String)>) {
 }
 
 #[tokio::test]
-async fn every_route_answers_every_caller_in_every_status_as_specified() {
+async fn every_route_enforces_the_access_matrix_for_each_role_and_tenant_status() {
     let (issuer, mut n_calls) = (Issuer::new(), 0);
     for route in routes() {
         for status in ["active", "read_only", "suspended", "pending_deletion"] {
@@ -375,7 +375,7 @@ async fn second_namespace_of_a_request_needs_its_own_scope_and_status() {
 }
 
 #[tokio::test]
-async fn other_spellings_of_a_path_or_method_open_nothing() {
+async fn alternative_path_spellings_and_methods_do_not_bypass_authorization() {
     let server = Server::new().await;
     server
         .admin("POST", "/v2/namespaces/theirs", upsert([1]))

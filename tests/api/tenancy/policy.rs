@@ -216,7 +216,7 @@ fn requests(namespace: &str, has_snapshot: bool) -> Vec<(&'static str, String, V
 }
 
 #[tokio::test]
-async fn restricted_key_sees_a_namespace_of_only_its_documents_in_tail_segments_and_branches() {
+async fn restricted_key_gets_the_responses_of_a_namespace_with_only_its_documents() {
     let mut twins = Twins::new().await;
     twins.write(0..120, 0).await;
     twins.compare("t", false).await;
@@ -292,7 +292,7 @@ async fn explanations_and_recall_of_an_indexed_search_count_only_visible_documen
 }
 
 #[tokio::test]
-async fn restricted_key_cannot_copy_its_namespace_or_learn_of_its_files() {
+async fn restricted_key_cannot_fork_or_use_allow_degraded_or_disable_cache() {
     let twins = Twins::new().await;
     twins.write(0..9, 0).await;
     let (server, key) = (&twins.whole, &twins.key);

@@ -76,7 +76,7 @@ fn assert_exceeds(reply: Reply, quota: &str, sentence: &str) {
 }
 
 #[tokio::test]
-async fn every_way_in_obeys_the_quotas_of_size_dimension_and_batch() {
+async fn every_write_route_obeys_the_size_dimension_and_batch_quotas() {
     for (quota, most, (count, dims), sentence) in [
         (
             "max_vectors",
@@ -127,7 +127,7 @@ async fn every_way_in_obeys_the_quotas_of_size_dimension_and_batch() {
 }
 
 #[tokio::test]
-async fn full_namespace_takes_replacements_and_deletes_in_tail_segments_and_after_a_merge() {
+async fn namespace_at_its_quota_accepts_writes_that_do_not_grow_it() {
     for steps in [&[][..], &["flush"], &["flush", "compact"]] {
         let server = Server::new().await;
         server.create("t", json!({"max_vectors": 4})).await;
@@ -330,7 +330,7 @@ async fn queries_obey_the_quotas_of_results_and_cost_on_every_route() {
 }
 
 #[tokio::test]
-async fn rate_limit_tells_when_to_return_and_counts_each_message_of_a_socket() {
+async fn rate_limit_sets_retry_headers_and_counts_each_websocket_message() {
     let server = Server::new().await;
     server.create("t", json!({"tier": "free"})).await;
     for remaining in (0..10).rev() {
@@ -423,7 +423,7 @@ async fn eight_clients_on_two_servers_never_exceed_a_quota_of_size() {
 }
 
 #[tokio::test]
-async fn eight_clients_on_two_servers_get_the_rate_and_one_second_of_burst() {
+async fn rate_limit_is_shared_across_servers_with_one_second_of_burst() {
     let servers = pair(json!({"max_requests_per_second": 20})).await;
     let flood = async |servers: &[Server], seconds: u64| {
         let mut passed = 0;

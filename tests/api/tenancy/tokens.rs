@@ -87,7 +87,7 @@ impl Issuer {
 
 /// `signed.json` was made with Node's `crypto`, whose private keys were discarded.
 #[tokio::test]
-async fn tokens_of_another_library_are_accepted_in_every_algorithm_unless_changed() {
+async fn externally_signed_tokens_verify_in_every_algorithm_unless_tampered_with() {
     let path = "tests/api/tenancy/signed.json";
     let signed: Value =
         serde_json::from_slice(&std::fs::read(path).expect("a file")).expect("JSON");
@@ -227,7 +227,7 @@ async fn scope_map_turns_an_issuers_roles_into_scopes() {
 }
 
 #[tokio::test]
-async fn key_set_of_a_url_is_reread_for_an_unknown_key_but_not_for_each() {
+async fn unknown_key_id_refetches_the_jwks_url_at_a_limited_rate() {
     let (old, new) = (Issuer::new(), Issuer::new());
     let served = Arc::new(Mutex::new((String::from("down"), 0)));
     let state = Arc::clone(&served);

@@ -65,7 +65,7 @@ async fn usage_is_summed_over_servers_and_kept_over_a_restart() {
 }
 
 #[tokio::test]
-async fn store_traffic_goes_to_the_namespace_that_caused_it_and_has_a_price() {
+async fn store_traffic_is_attributed_to_its_namespace_and_priced() {
     let prices = [("usage.read_price", "0.4"), ("usage.write_price", "5")];
     let mut first =
         Server::with(|settings| settings.usage = from_options(prices).expect("prices").usage).await;
@@ -127,7 +127,7 @@ async fn store_traffic_goes_to_the_namespace_that_caused_it_and_has_a_price() {
 }
 
 #[tokio::test]
-async fn folds_that_race_or_crash_count_every_delta_once() {
+async fn usage_deltas_count_once_despite_racing_or_crashed_rollups() {
     let mut first = Server::new().await;
     first.write(upsert([1])).await.ok();
     let second = first.another().await;

@@ -48,7 +48,7 @@ async fn undo_and_history_read_lists_from_before_a_cast_as_vectors() {
 }
 
 #[tokio::test]
-async fn undo_to_a_list_that_is_no_such_vector_is_refused_and_changes_nothing() {
+async fn undo_to_a_list_of_the_wrong_dimension_is_refused_and_changes_nothing() {
     let rig = Rig::with(|options| options.history_ms = u64::MAX);
     rig.write(json!({"upsert_rows": [{"id": 1, "e": [1, 2]}, {"id": 2, "e": [1, 2, 3]}]}))
         .await;
@@ -67,7 +67,7 @@ async fn undo_to_a_list_that_is_no_such_vector_is_refused_and_changes_nothing() 
 }
 
 #[tokio::test]
-async fn undo_revives_no_dropped_list_as_the_vector_that_took_its_name() {
+async fn undo_does_not_revive_a_dropped_list_as_a_vector_of_the_same_name() {
     let rig = Rig::with(|options| options.history_ms = u64::MAX);
     rig.write(json!({"upsert_rows": [{"id": 1, "e": [1, 2]}]}))
         .await;
@@ -82,7 +82,7 @@ async fn undo_revives_no_dropped_list_as_the_vector_that_took_its_name() {
 }
 
 #[tokio::test]
-async fn undo_revives_no_dropped_integer_as_the_float_that_took_its_name_in_the_same_request() {
+async fn undo_does_not_revive_an_integer_dropped_and_redefined_as_float_in_one_write() {
     for (old, new) in [(json!(1), json!(0.5)), (json!([1]), json!([0.5]))] {
         let rig = Rig::with(|options| options.history_ms = u64::MAX);
         rig.write(json!({"upsert_rows": [{"id": 1, "x": old}]}))

@@ -56,7 +56,7 @@ async fn undo_brings_back_a_hidden_document_whether_it_was_purged_or_not() {
 }
 
 #[tokio::test]
-async fn delete_of_a_hidden_document_stands_with_a_key_and_without() {
+async fn undo_keeps_a_later_keyed_or_anonymous_delete_of_a_hidden_document() {
     for (path, hide) in ways_to_hide() {
         for (purges, has_key) in [(false, false), (false, true), (true, false), (true, true)] {
             let (rig, editors) = one().await;
@@ -77,7 +77,7 @@ async fn delete_of_a_hidden_document_stands_with_a_key_and_without() {
 }
 
 #[tokio::test]
-async fn purge_beside_a_delete_stays_a_purge() {
+async fn purge_concurrent_with_deletes_does_not_block_undo() {
     let (rig, editors) = one().await;
     let (path, expire) = ways_to_hide()[1].clone();
     editors.post("ada", path, expire).await;
@@ -98,7 +98,7 @@ async fn purge_beside_a_delete_stays_a_purge() {
 }
 
 #[tokio::test]
-async fn write_over_a_hidden_document_creates_it_whether_it_was_purged_or_not() {
+async fn undo_treats_an_upsert_over_a_hidden_document_as_a_creation() {
     let whole = json!([{"id": 1, "a": 1, "b": 2}]);
     for (path, hide) in ways_to_hide() {
         for purges in [false, true] {
@@ -127,7 +127,7 @@ async fn write_over_a_hidden_document_creates_it_whether_it_was_purged_or_not() 
 }
 
 #[tokio::test]
-async fn soft_delete_and_restore_by_another_key_keep_no_undone_value() {
+async fn undo_reverts_a_value_despite_a_later_soft_delete_and_restore() {
     let (rig, editors) = one().await;
     let patch = json!({"patch_rows": [{"id": 1, "a": 1}]});
     editors.post("ada", WRITE, patch).await;

@@ -84,7 +84,7 @@ async fn undo_that_changes_no_value_shows_in_no_count_history_or_feed() {
 }
 
 #[tokio::test]
-async fn undo_whose_writes_left_the_log_is_undone_as_an_ordinary_write() {
+async fn undo_can_be_undone_after_its_target_writes_are_truncated() {
     let mut rig = Rig::with(forgetful);
     repriced(&rig).await;
     for id in 2..14 {

@@ -221,7 +221,7 @@ async fn writes_stay(bucket: &Folder, shelf: &story::NamespaceFixture) {
 }
 
 #[test]
-fn bucket_of_each_version_is_branched_and_backed_up_and_its_own_backup_restored() {
+fn bucket_of_each_version_supports_branch_backup_and_restore() {
     for version in VERSIONS {
         let bucket = Folder::of(&Golden::read(version).objects);
         block(async {
@@ -266,7 +266,7 @@ fn bucket_of_each_version_is_branched_and_backed_up_and_its_own_backup_restored(
 }
 
 #[test]
-fn stored_undo_still_refuses_its_key_and_stored_merge_still_knows_a_dropped_attribute() {
+fn golden_bucket_keeps_undone_idempotency_keys_and_merge_lineage() {
     for version in VERSIONS.into_iter().filter(|version| *version >= "v7") {
         let bucket = Folder::of(&Golden::read(version).objects);
         block(async {
@@ -289,7 +289,7 @@ fn stored_undo_still_refuses_its_key_and_stored_merge_still_knows_a_dropped_attr
 }
 
 #[test]
-fn bucket_of_each_version_merges_and_collects_and_answers_the_same() {
+fn bucket_of_each_version_answers_the_same_after_compaction_and_gc() {
     for version in VERSIONS {
         let golden = Golden::read(version);
         let bucket = Folder::of(&golden.objects);
@@ -332,7 +332,7 @@ fn of_documents(mut answer: Value) -> Value {
 
 #[test]
 #[allow(clippy::disallowed_methods, reason = "a setting of this test")]
-fn bucket_with_a_flipped_byte_is_named_or_answers_the_same() {
+fn flipped_byte_in_a_golden_bucket_is_reported_or_harmless() {
     let is_all = std::env::var("ELACSYM_TEST_FLIPS").is_ok_and(|stores| stores == "all");
     let ends = [VERSIONS[0], VERSIONS[VERSIONS.len() - 1]];
     for version in VERSIONS
@@ -372,7 +372,7 @@ fn bucket_with_a_flipped_byte_is_named_or_answers_the_same() {
 }
 
 #[test]
-fn bucket_made_now_has_the_same_bytes_twice_and_answers_as_the_newest() {
+fn new_bucket_is_reproducible_and_answers_like_the_newest_golden() {
     let (first, second) = block(async { (Golden::make().await, Golden::make().await) });
     let differing = first
         .objects

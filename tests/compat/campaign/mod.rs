@@ -121,7 +121,7 @@ fn setting(name: &str) -> Option<u64> {
 }
 
 #[test]
-fn campaign_any_damaged_object_is_named_or_harmless() {
+fn campaign_any_corrupt_object_is_reported_or_harmless() {
     let cases = setting("ELACSYM_TEST_DAMAGE").unwrap_or(CASES);
     let seed = setting("ELACSYM_TEST_DAMAGE_SEED").unwrap_or(SEED);
     let library = Library::build();

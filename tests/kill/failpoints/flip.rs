@@ -24,7 +24,7 @@ fn metric(server: &Server, name: &str) -> u64 {
 }
 
 #[test]
-fn failpoint_flipped_block_is_fetched_again_and_named_where_it_stays_wrong() {
+fn failpoint_flipped_block_is_refetched_and_reported_if_still_corrupt() {
     let stages = Stages::set_bare();
     let stage = stages.copy(InitialState::Small);
     let ids: Vec<u64> = stage.journals.iter().flat_map(Journal::ids).collect();

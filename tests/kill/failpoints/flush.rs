@@ -93,7 +93,7 @@ pub(super) fn flush_on(client: &Client, data: &Path, before: InitialState) {
 
 /// Uses the default settings.
 #[test]
-fn failpoint_claim_of_a_dead_node_holds_a_flush_up_for_seconds() {
+fn failpoint_claim_of_a_dead_server_delays_a_flush_by_seconds_at_most() {
     let stages = Stages::set_bare();
     let mut stage = stages.copy(InitialState::Small);
     let order = (VARIABLE, "f2=die-before@1");

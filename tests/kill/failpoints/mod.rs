@@ -34,7 +34,7 @@ const DEADLINE: &str = "server.request_timeout_ms=2000";
 const GRACE: &str = "server.shutdown_grace_ms=500";
 
 #[test]
-fn failpoint_each_point_and_variant_keeps_its_promise() {
+fn every_failpoint_and_action_has_its_guaranteed_outcome() {
     let stages = Stages::set();
     let next = AtomicUsize::new(0);
     let failed = Mutex::new(Vec::new());
@@ -231,7 +231,7 @@ impl UnansweredWrites {
 
 /// A drop takes effect once it is in the log, regardless of the name record.
 #[test]
-fn failpoint_at_the_record_of_a_drop_leaves_it_dropped() {
+fn failpoint_at_the_name_record_of_a_drop_leaves_the_namespace_dropped() {
     let stages = Stages::set();
     for (order, answer) in [
         ("n1=die-before@1", None),
@@ -264,7 +264,7 @@ fn failpoint_at_the_record_of_a_drop_leaves_it_dropped() {
 }
 
 #[test]
-fn failpoint_malformed_order_is_refused() {
+fn malformed_failpoint_setting_is_refused_at_startup() {
     let stages = Stages::set_bare();
     let stage = stages.copy(InitialState::Nothing);
     let order = (VARIABLE, "w3=explode@1");

@@ -32,7 +32,7 @@ fn flip(bytes: &[u8], at: usize) -> Vec<u8> {
 }
 
 #[test]
-fn torn_slot_is_named_and_never_skipped() {
+fn torn_slot_is_reported_and_never_skipped() {
     let stages = Stages::set_bare();
     let mut stage = stages.copy(InitialState::Small);
     let ids: Vec<u64> = stage.journals.iter().flat_map(Journal::ids).collect();

@@ -380,7 +380,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn replay_accepts_what_the_model_says_and_unknown_writes_both_ways() {
+    async fn replay_accepts_a_write_of_unknown_outcome_applied_or_not() {
         let (mut events, state) = history(counted(3));
         let one_more = Request::count(3, true).of(&state).expect("not refused").0;
         events.push(event(
@@ -443,7 +443,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn replay_asks_for_the_reason_of_a_refusal() {
+    async fn replay_accepts_a_read_only_refusal_only_while_read_only() {
         let mut requests = counted(1);
         requests.extend([true, false].map(Request::read_only));
         let (events, _) = history(requests);

@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn name_may_mean_what_each_request_made_of_it() {
+    fn checker_accepts_valid_delete_and_undelete_histories() {
         let gone = (Request::Undelete, Observation::Gone);
         let absent = (Request::Read, Observation::NotFound);
         let wait = || absent.clone();
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn name_cannot_lose_documents_or_come_back_by_itself() {
+    fn checker_rejects_lost_documents_and_spontaneous_undeletes() {
         let stories = [
             ("a write is lost", vec![WRITE, read(&[])]),
             (

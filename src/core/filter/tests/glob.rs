@@ -104,7 +104,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(4_000))]
 
     #[test]
-    fn glob_of_any_pieces_equals_trying_everything(
+    fn random_glob_matches_brute_force_reference(
         pieces in prop::collection::vec(piece(), 0..6),
         text in "[ab/A.\u{e9}\n]{0,6}",
     ) {

@@ -29,7 +29,7 @@ fn bind_with_null_operand_follows_null_table() {
 }
 
 #[test]
-fn filter_that_does_not_fit_is_refused_by_name() {
+fn filter_that_violates_the_schema_is_refused_with_the_reason() {
     let schema = schema(IdKind::Uint);
     for (filter, expected) in [
         (json!(["nope", "Eq", 1]), "attribute `nope` not found"),
@@ -132,7 +132,7 @@ fn filter_of_wrong_shape_is_malformed_at_its_path() {
 }
 
 #[test]
-fn operand_known_but_not_served_is_unsupported_by_name() {
+fn ref_new_operand_is_refused_as_unsupported() {
     let error = parse(&json!(["a", "Lt", {"$ref_new": "a"}])).expect_err("refused");
     assert_eq!(error.code(), Code::Unsupported);
 }
@@ -176,7 +176,7 @@ fn refusal(filter: &Json) -> String {
 }
 
 #[test]
-fn operator_of_lists_elsewhere_or_with_odd_operand_is_refused() {
+fn array_operator_with_wrong_attribute_or_operand_type_is_refused() {
     for (filter, expected) in [
         (
             json!(["[]string", "ContainsAny", "a"]),
@@ -250,7 +250,7 @@ fn operator_of_lists_elsewhere_or_with_odd_operand_is_refused() {
 }
 
 #[test]
-fn pattern_elsewhere_or_invalid_is_refused() {
+fn invalid_pattern_or_pattern_on_unsuitable_attribute_is_refused() {
     for (filter, expected) in [
         (
             json!(["int", "Glob", "a"]),
@@ -338,7 +338,7 @@ fn pattern_elsewhere_or_invalid_is_refused() {
 }
 
 #[test]
-fn patterns_beyond_their_number_are_refused() {
+fn filter_with_too_many_patterns_is_refused() {
     let with = |n: usize| json!(["Or", vec![json!(["string", "Glob", "a"]); n]]);
     assert!(parse(&with(FILTER_PATTERNS_MAX)).is_ok());
     let error = parse(&with(FILTER_PATTERNS_MAX + 1)).expect_err("too many");

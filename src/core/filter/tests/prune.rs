@@ -130,7 +130,7 @@ fn int(comparison: Comparison, operand: i64) -> BoundFilter {
 }
 
 #[test]
-fn prune_of_comparisons_knows_what_ends_and_nulls_tell() {
+fn comparison_pruning_uses_min_max_and_null_count() {
     use Comparison::{Eq, Gt, Gte, Lt, Lte};
     use Verdict::{Always, Maybe, Never};
     let full = int_stats(0, Some((1, 5)));
@@ -193,7 +193,7 @@ fn prune_of_membership_looks_for_a_member_within_the_range() {
 }
 
 #[test]
-fn prune_of_glob_knows_what_its_start_tells() {
+fn glob_pruning_uses_the_case_sensitive_literal_prefix() {
     use crate::filter::pattern::{Pattern, Syntax};
     let text = |nulls, ends: Option<(&str, Option<&str>)>| Stats {
         id_min: Bound::String("a".to_owned()),
@@ -244,7 +244,7 @@ fn prune_of_glob_knows_what_its_start_tells() {
 }
 
 #[test]
-fn prune_of_few_values_judges_each() {
+fn pruning_tests_each_listed_distinct_value() {
     use crate::filter::Members;
     use crate::filter::pattern::{Pattern, Syntax};
     use Comparison::{Eq, Gt, Lt};

@@ -20,7 +20,7 @@ fn of_present(test: &Value) -> Filter {
 }
 
 #[test]
-fn text_matches_no_missing_value_but_by_is_null() {
+fn sql_comparisons_and_their_negations_exclude_nulls() {
     for (text, expected) in [
         ("a != 1", json!(["a", "NotEq", 1])),
         ("a<>-2e3", json!(["a", "NotEq", -2e3])),
@@ -66,7 +66,7 @@ fn text_matches_no_missing_value_but_by_is_null() {
 }
 
 #[test]
-fn text_of_table_is_the_filter_that_json_says() {
+fn sql_filter_parses_to_the_equivalent_json_filter() {
     for (text, expected) in [
         (
             "category = 'tech' AND year >= 2020",
@@ -124,7 +124,7 @@ fn text_of_table_is_the_filter_that_json_says() {
 }
 
 #[test]
-fn text_that_is_no_filter_is_malformed_where_it_breaks() {
+fn malformed_sql_filter_reports_what_was_expected_and_where() {
     for (text, expected) in [
         (
             "",
@@ -164,7 +164,7 @@ fn text_that_is_no_filter_is_malformed_where_it_breaks() {
 }
 
 #[test]
-fn text_beyond_its_limits_is_refused() {
+fn too_deep_or_too_long_sql_filter_is_refused() {
     let nested = |n: usize| format!("{}a=1{}", "(".repeat(n), ")".repeat(n));
     assert!(parse_sql(&nested(FILTER_DEPTH_MAX / 2 - 2)).is_ok());
     let long = format!("a = '{}'", "x".repeat(FILTER_TEXT_BYTES_MAX));
@@ -181,7 +181,7 @@ fn text_beyond_its_limits_is_refused() {
 
 proptest::proptest! {
     #[test]
-    fn text_of_any_characters_never_panics(text in "([a-z'\"()=<>!,. 0-9é-]|AND|OR|NOT|IN|NULL| ){0,24}") {
+    fn sql_parser_never_panics_on_random_input(text in "([a-z'\"()=<>!,. 0-9é-]|AND|OR|NOT|IN|NULL| ){0,24}") {
         let _ = parse_sql(&text);
     }
 }

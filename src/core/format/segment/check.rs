@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn file_whole_is_clean_and_damage_is_placed() {
+    fn intact_file_passes_and_corruption_is_located() {
         let bytes: Vec<u8> = (0..5_000_000_u32).map(|n| (n % 251) as u8).collect();
         let file = object_ref("f".to_owned(), &bytes);
         // As in an index file, the checksums do not cover the end.

@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn type_that_is_known_is_found_again_and_others_as_far_as_storage_tells() {
+    fn attribute_type_is_recovered_from_the_stored_column_type() {
         let vectors = [1, 16, 768].into_iter().flat_map(|dims| {
             let elements = VectorElement::ALL.into_iter();
             elements.map(move |element| AttributeType::Vector { dims, element })

@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn merge_takes_each_live_row_once_in_the_order_of_ids() {
+    fn compaction_plan_takes_each_live_row_once_in_id_order() {
         let sources = [
             source("a", &[&[1, 4], &[], &[9, 10]], &[2]),
             source("b", &[&[2, 3, 4, 11]], &[2]),
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn merge_into_parts_cuts_them_by_weight() {
+    fn compaction_plan_splits_rows_evenly_between_outputs() {
         let even: Vec<u64> = (0..100).map(|id| 2 * id).collect();
         let odd: Vec<u64> = (0..100).map(|id| 2 * id + 1).collect();
         let sources = [source("a", &[&even], &[]), source("b", &[&odd], &[])];
@@ -258,14 +258,14 @@ mod tests {
     }
 
     #[test]
-    fn merge_of_nothing_that_lives_has_no_part() {
+    fn compaction_plan_without_live_rows_is_empty() {
         assert_eq!(plan_merge(&[], 3).expect("a plan"), []);
         let sources = [source("a", &[&[1, 2]], &[0, 1])];
         assert_eq!(plan_merge(&sources, 3).expect("a plan"), []);
     }
 
     #[test]
-    fn merge_of_ids_that_repeat_or_fall_is_refused() {
+    fn compaction_plan_refuses_duplicate_or_unsorted_ids() {
         for (sources, names) in [
             (
                 vec![source("a", &[&[1, 2]], &[]), source("b", &[&[2]], &[])],

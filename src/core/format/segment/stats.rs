@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn cut_long_text_stays_a_bound_on_its_side() {
+    fn truncated_min_and_max_still_bound_the_text() {
         for last in [
             "a",
             "\u{7f}",
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn cut_short_text_is_kept() {
+    fn min_and_max_within_the_length_limit_are_not_truncated() {
         let exact = "x".repeat(limits::STATS_TEXT_BYTES_MAX);
         assert_eq!(truncate_max(text(&exact)), Some(text(&exact)));
         assert_eq!(truncate_min(text(&exact)), text(&exact));

@@ -241,7 +241,7 @@ fn query(spread: Spread, n_rows: usize, seeded: &mut TestRng) -> Vec<Entry> {
 }
 
 #[test]
-fn first_rows_and_their_scores_are_those_of_rows_evaluated_one_by_one() {
+fn sparse_top_k_and_scores_match_brute_force() {
     for (seed, spread) in (1..).zip(SPREADS) {
         for n_rows in [1, 15, 16, 17, 127, 128, 129, 2_049, 8_193, 20_000] {
             let sample = Sample::new(spread, n_rows, seed);
@@ -274,7 +274,7 @@ fn first_rows_and_their_scores_are_those_of_rows_evaluated_one_by_one() {
 }
 
 #[test]
-fn rows_alike_come_in_the_order_of_their_numbers() {
+fn score_ties_are_broken_by_row_number() {
     let one = |weight| Value::Sparse(vec![(dim(7), weight)].into());
     let values: Vec<Value> = (0..9_000).map(|row| one([1.0, 2.0][row % 2])).collect();
     let sample = Sample::of(&values);
@@ -289,7 +289,7 @@ fn rows_alike_come_in_the_order_of_their_numbers() {
 }
 
 #[test]
-fn values_that_no_request_can_bring_make_no_lists() {
+fn duplicate_dimension_or_non_finite_weight_builds_no_index() {
     let entries = |entries: &[(u64, f32)]| {
         let entries: Vec<Entry> = entries.iter().map(|(at, w)| (dim(*at), *w)).collect();
         Value::Sparse(entries.into())
@@ -311,7 +311,7 @@ fn values_that_no_request_can_bring_make_no_lists() {
 }
 
 #[test]
-fn list_of_any_length_comes_back() {
+fn posting_list_of_any_length_round_trips() {
     let mut seeded = TestRng(9);
     for count in [
         1,
@@ -365,7 +365,7 @@ fn list_of_any_length_comes_back() {
 }
 
 #[test]
-fn chunks_of_rows_are_all_that_may_have_them() {
+fn row_range_maps_to_every_chunk_that_may_overlap_it() {
     let count = 3 * CHUNK_ENTRIES;
     let rows: Vec<u32> = (0..count as u32).map(|at| at * 2).collect();
     let mut bytes = Vec::new();
@@ -389,7 +389,7 @@ fn chunks_of_rows_are_all_that_may_have_them() {
 }
 
 #[test]
-fn weights_widen_to_what_they_are_and_ends_order_them() {
+fn f16_weights_widen_exactly_and_block_bounds_cap_the_score() {
     for bits in 0..=u16::MAX {
         let weight = f16::from_bits(bits);
         if weight.is_finite() {
@@ -406,7 +406,7 @@ fn weights_widen_to_what_they_are_and_ends_order_them() {
 }
 
 #[test]
-fn search_of_long_lists_passes_over_what_cannot_enter() {
+fn search_of_long_lists_skips_chunks_that_cannot_reach_top_k() {
     // Dimensions in every row, so the lists are too large for one read; one has a few high weights.
     let n_rows = 400_000_u32;
     let value = |row: u32| {
@@ -440,7 +440,7 @@ fn search_of_long_lists_passes_over_what_cannot_enter() {
 }
 
 #[test]
-fn damaged_lists_are_refused_or_do_not_prove_but_never_panic() {
+fn corrupt_posting_lists_fail_verification_and_never_panic() {
     for (seed, spread) in (40..).zip([Spread::Skewed(300), Spread::One]) {
         let sample = Sample::new(spread, 9_000, seed);
         let mut seeded = TestRng(seed);
@@ -498,7 +498,7 @@ fn block_with_a_wrong_width_count_or_spare_bit_is_refused() {
 }
 
 #[test]
-fn lists_of_other_rows_do_not_prove() {
+fn sparse_index_fails_verification_against_different_rows() {
     let sample = Sample::new(Spread::Skewed(40), 900, 4);
     let other = Sample::new(Spread::Skewed(40), 900, 5);
     let pages = sample.pages();

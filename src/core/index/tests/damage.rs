@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn directory_comes_back_and_a_damaged_one_is_refused_or_legal_but_never_panics() {
+fn directory_round_trips_and_corruption_never_panics() {
     for (kind, spread) in [
         (AttributeType::Scalar(ScalarType::Int), Spread::Wild),
         (AttributeType::Scalar(ScalarType::String), Spread::Wild),
@@ -29,7 +29,7 @@ fn directory_comes_back_and_a_damaged_one_is_refused_or_legal_but_never_panics()
 }
 
 #[test]
-fn flipped_byte_in_any_section_is_an_error_or_changes_no_answer() {
+fn flipped_bit_fails_verification_or_changes_no_result() {
     for (kind, spread, n_rows) in [
         (AttributeType::Scalar(ScalarType::Int), Spread::Wild, 1_500),
         (
@@ -78,7 +78,7 @@ fn flipped_byte_in_any_section_is_an_error_or_changes_no_answer() {
 }
 
 #[test]
-fn index_of_other_rows_does_not_prove() {
+fn index_fails_verification_against_different_rows() {
     for kind in kinds() {
         let sample = Sample::new(kind, Spread::Few(50), 900, 4);
         let other = Sample::new(kind, Spread::Few(50), 900, 5);

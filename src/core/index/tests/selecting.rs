@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn selection_of_every_leaf_finds_what_rows_evaluated_one_by_one_do() {
+fn index_selection_matches_row_scan_for_every_leaf_filter() {
     for (seed, kind) in (1..).zip(kinds()) {
         for (spread, n_rows) in SPREADS
             .into_iter()
@@ -21,7 +21,7 @@ fn selection_of_every_leaf_finds_what_rows_evaluated_one_by_one_do() {
 }
 
 #[test]
-fn selection_of_trees_finds_what_rows_evaluated_one_by_one_do() {
+fn index_selection_matches_row_scan_for_nested_filters() {
     for (seed, kind) in (100..).zip(kinds()) {
         let sample = Sample::new(kind, Spread::Few(40), 3_000, seed);
         let mut seeded = TestRng(seed);
@@ -56,7 +56,7 @@ fn selection_of_trees_finds_what_rows_evaluated_one_by_one_do() {
 }
 
 #[test]
-fn filter_that_indexes_answer_in_part_is_divided() {
+fn partly_indexed_filter_splits_into_index_and_scan_parts() {
     let sample = Sample::new(
         AttributeType::Array(ScalarType::Int),
         Spread::Few(3),
@@ -93,7 +93,7 @@ fn filter_that_indexes_answer_in_part_is_divided() {
 }
 
 #[test]
-fn ids_and_operands_of_other_types_are_left_to_rows() {
+fn id_filters_and_mismatched_operands_fall_back_to_row_scan() {
     let sample = Sample::new(
         AttributeType::Scalar(ScalarType::Int),
         Spread::Few(3),
@@ -122,7 +122,7 @@ fn ids_and_operands_of_other_types_are_left_to_rows() {
 }
 
 #[test]
-fn selection_takes_one_round_for_numbers_and_two_for_values() {
+fn selection_needs_at_most_one_fetch_round_for_numbers_and_two_for_strings() {
     let compare = |comparison, operand| BoundFilter::Compare {
         target: Target::Attribute(ATTR),
         comparison,
@@ -178,7 +178,7 @@ fn selection_takes_one_round_for_numbers_and_two_for_values() {
 }
 
 #[test]
-fn range_over_an_ordered_column_reads_the_groups_at_its_ends_alone() {
+fn range_filter_on_sorted_column_reads_only_boundary_groups() {
     let kind = AttributeType::Scalar(ScalarType::Uint);
     let values = (0..200_000).map(Value::Uint).collect();
     let sample = Sample::of(kind, values);
@@ -209,7 +209,7 @@ fn range_over_an_ordered_column_reads_the_groups_at_its_ends_alone() {
 
 /// Estimates need not be exact, but plan quality depends on them.
 #[test]
-fn estimate_of_ranges_and_single_values_is_near_what_they_match() {
+fn selectivity_estimate_is_close_to_the_true_share() {
     let compare = |comparison, operand| BoundFilter::Compare {
         target: Target::Attribute(ATTR),
         comparison,

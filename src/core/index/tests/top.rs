@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn first_rows_by_columns_are_those_of_a_sort() {
+fn top_k_by_one_column_matches_a_full_sort() {
     for (seed, kind) in (200..).zip(ScalarType::ALL) {
         let kind = AttributeType::Scalar(kind);
         for (spread, n_rows) in SPREADS
@@ -34,7 +34,7 @@ fn first_rows_by_columns_are_those_of_a_sort() {
 }
 
 #[test]
-fn first_rows_by_several_keys_are_those_of_a_sort() {
+fn top_k_by_several_keys_matches_a_full_sort() {
     let kind = AttributeType::Scalar(ScalarType::Int);
     // Two columns in one file: the second is the first reversed.
     let first = Sample::new(kind, Spread::Few(3), 30_000, 1);
@@ -75,7 +75,7 @@ fn first_rows_by_several_keys_are_those_of_a_sort() {
 }
 
 #[test]
-fn first_rows_of_an_ordered_column_take_one_group() {
+fn descending_top_k_of_sorted_column_breaks_ties_by_row() {
     let values = (0..300_000).map(|row| Value::Uint(row / 2)).collect();
     let sample = Sample::of(AttributeType::Scalar(ScalarType::Uint), values);
     let keys = vec![TopKey::Column {
@@ -91,7 +91,7 @@ fn first_rows_of_an_ordered_column_take_one_group() {
 }
 
 #[test]
-fn names_of_places_are_their_values() {
+fn dictionary_ordinals_resolve_to_their_values_in_one_round() {
     let kind = AttributeType::Scalar(ScalarType::String);
     let sample = Sample::new(kind, Spread::Wild, 20_000, 11);
     let mut values: Vec<Value> = sample

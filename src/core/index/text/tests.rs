@@ -161,7 +161,7 @@ fn assert_alike(found: &[ScoredRow], expected: &[(u32, f64)], what: &str) {
 }
 
 #[test]
-fn best_rows_are_those_of_the_formula_whatever_the_weights_and_deletions() {
+fn bm25_top_k_matches_reference_for_varied_parameters_and_deletions() {
     let texts = texts(9_000, 5);
     let (index, file) = made(&texts);
     let all = RowMask::all(texts.len());
@@ -222,7 +222,7 @@ fn best_rows_are_those_of_the_formula_whatever_the_weights_and_deletions() {
 }
 
 #[test]
-fn weights_beyond_sense_find_the_same_rows() {
+fn extreme_k1_still_scores_every_matching_row() {
     let texts = texts(900, 11);
     let (index, file) = made(&texts);
     let all = RowMask::all(texts.len());
@@ -247,7 +247,7 @@ fn weights_beyond_sense_find_the_same_rows() {
 }
 
 #[test]
-fn rows_before_a_window_do_not_count_in_it_where_others_were_left_out() {
+fn postings_from_pruned_windows_do_not_score_in_later_windows() {
     // Blocks of the frequent token start in pruned windows. With 4,096-row windows, their earlier rows share window offsets
     // with rows of the rare token.
     let text = |row: usize| match (row % 40, row % 10_000) {
@@ -269,7 +269,7 @@ fn rows_before_a_window_do_not_count_in_it_where_others_were_left_out() {
 }
 
 #[test]
-fn tokens_with_a_prefix_score_one_and_filters_find_each_or_any() {
+fn prefix_match_scores_one_and_token_filters_match_all_or_any() {
     let texts = ["ab ab x", "abc", "x y", "ab y", ""].map(|text| Some(text.to_owned()));
     let (index, file) = made(&texts);
     let rows = |mask: RowMask| mask.iter().collect::<Vec<_>>();
@@ -291,7 +291,7 @@ fn tokens_with_a_prefix_score_one_and_filters_find_each_or_any() {
 }
 
 #[test]
-fn index_of_other_texts_is_not_proved() {
+fn text_index_fails_verification_against_different_tokens_or_lengths() {
     let texts = |last: &str| ["a b", "a", "", last].map(|text| Some(text.to_owned()));
     let (index, file) = made(&texts("b b c"));
     for (other, is_alike) in [("c b b", true), ("b c c", false), ("b b", false)] {
@@ -307,7 +307,7 @@ fn index_of_other_texts_is_not_proved() {
 }
 
 #[test]
-fn damaged_lists_are_refused_or_others_but_never_panic() {
+fn corrupt_posting_list_is_refused_or_stays_within_row_bounds() {
     let rows: Vec<u32> = (0..1_000).map(|at| at * 7 + at % 3).collect();
     let counts: Vec<u32> = rows.iter().map(|row| 1 + row % 5 * (row % 2)).collect();
     let mut bytes = Vec::new();
@@ -332,7 +332,7 @@ fn damaged_lists_are_refused_or_others_but_never_panic() {
 
 proptest! {
     #[test]
-    fn any_list_comes_back(steps in proptest::collection::vec((1_u32..5_000, 1_u32..70_000), 1..400)) {
+    fn random_posting_list_round_trips(steps in proptest::collection::vec((1_u32..5_000, 1_u32..70_000), 1..400)) {
         let mut next = 0;
         let (rows, counts): (Vec<u32>, Vec<u32>) = steps
             .iter()

@@ -134,7 +134,7 @@ proptest! {
 }
 
 #[test]
-fn order_by_what_has_no_order_is_refused() {
+fn order_by_unsortable_attribute_or_wrong_key_count_is_refused() {
     let mut schema = schema();
     schema
         .add("list", AttributeType::Array(ScalarType::Int), true)
@@ -167,7 +167,7 @@ fn order_by_what_has_no_order_is_refused() {
 
 /// A row that arrives after a truncation can still enter the top k on its id alone.
 #[test]
-fn order_top_of_equal_rows_takes_one_that_comes_late_before_the_last_kept() {
+fn late_tied_row_with_smaller_id_enters_top_k() {
     let schema = schema();
     let batch_of = |ids: &[u32]| {
         let mut builder = RowsBuilder::new(&schema, ids.len());

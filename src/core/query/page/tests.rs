@@ -46,7 +46,7 @@ fn names() -> Vec<&'static str> {
 
 proptest! {
     #[test]
-    fn pages_of_any_rows_in_any_order_are_all_rows_once_in_that_order(
+    fn paging_returns_every_row_once_in_order(
         rows in prop::collection::btree_map(text(), cells(), 0..60),
         keys in prop::collection::vec((0_usize..8, any::<bool>()), 1..4),
         limit in 1_usize..20,
@@ -72,7 +72,7 @@ proptest! {
     }
 
     #[test]
-    fn pages_of_any_groups_are_all_groups_once(
+    fn paging_returns_every_group_once(
         rows in prop::collection::btree_map(text(), cells(), 0..60),
         groups in prop::collection::btree_set(0_usize..7, 1..3),
         limit in 1_usize..9,
@@ -121,7 +121,7 @@ offset: 0,
     }
 
     #[test]
-    fn place_of_any_bytes_is_refused_or_binds(
+    fn random_cursor_position_binds_or_is_refused_as_invalid(
         keys in prop::collection::vec((0_usize..8, any::<bool>()), 1..4),
         place in prop::collection::vec(prop_oneof![Just(0), Just(1), Just(255), any::<u8>()], 0..40),
     ) {
@@ -138,7 +138,7 @@ offset: 0,
 type Change<'a> = &'a dyn Fn(&mut Query);
 
 #[test]
-fn page_of_what_has_no_pages_is_refused() {
+fn paging_is_refused_for_unpageable_queries() {
     let bound = |change: Change<'_>| -> Result<BoundQuery> {
         let mut query = asked(&[key("int", true)], 10, Paging::First);
         change(&mut query);

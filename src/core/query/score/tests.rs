@@ -120,7 +120,7 @@ const ROWS: [Cells; 5] = [
 ];
 
 #[test]
-fn scores_of_each_function_are_its_formula() {
+fn each_score_function_matches_its_formula() {
     let day = RawValue::String("1970-01-02".into());
     let six = DAY_MS as f64 / 4.0;
     for (name, expr, expected) in [
@@ -193,7 +193,7 @@ fn scores_of_each_function_are_its_formula() {
 }
 
 #[test]
-fn sparse_scores_are_dot_products_and_what_is_not_above_0_is_not_found() {
+fn sparse_score_is_the_dot_product_and_only_positive_scores_match() {
     let mut schema = schema();
     let attr = schema.add("words", AttributeType::Sparse, false);
     let attr = attr.expect("a legal attribute");
@@ -271,7 +271,7 @@ fn sparse_scores_are_dot_products_and_what_is_not_above_0_is_not_found() {
 }
 
 #[test]
-fn rows_are_found_by_filters_and_attributes_but_not_by_numbers() {
+fn filter_and_attribute_clauses_match_rows_but_constants_do_not() {
     let all = RowMask::all(5);
     let some = RowMask::from_fn(5, |row| matches!(row, 1 | 2));
     for (name, expr, expected) in [
@@ -300,7 +300,7 @@ fn rows_are_found_by_filters_and_attributes_but_not_by_numbers() {
 }
 
 #[test]
-fn scores_beyond_the_largest_float_stay_numbers() {
+fn overflowing_scores_stay_finite() {
     let rows = [(None, Some(u64::MAX), Some(f64::MAX), None)];
     let huge = product(f64::MAX, attribute("u"));
     let sum = ScoreExpr::Sum(vec![huge.clone(), huge.clone()]);
@@ -380,7 +380,7 @@ proptest! {
 }
 
 #[test]
-fn score_that_is_one_product_of_sparse_vectors_says_so() {
+fn only_a_bare_sparse_clause_is_recognized_as_a_sparse_query() {
     let mut schema = schema();
     let attr = schema.add("words", AttributeType::Sparse, false);
     let attr = attr.expect("legal");

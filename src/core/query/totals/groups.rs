@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn group_in_the_place_of_one_let_go_has_its_own_numbers() {
+    fn group_inserted_after_an_eviction_has_its_own_aggregates() {
         let mut groups = Groups::new(2);
         for (key, numbers) in [("b", [1, 2]), ("d", [3, 4]), ("c", [5, 6])] {
             groups.insert(key.as_bytes().into(), counts(numbers));

@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn percentiles_of_a_few_numbers_are_numbers_of_them() {
+    fn percentiles_of_small_inputs_are_exact() {
         let few = sketch([7.0, -2.0, 3.5, 100.0, 0.0]);
         for (share, expected) in [
             (0.0, -2.0),
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn percentiles_of_many_numbers_are_near_whatever_their_order() {
+    fn percentiles_of_large_inputs_are_close_and_order_independent() {
         let value = |n: u64| (n * 7_919 % 100_000) as f64 * 0.37 - 5_000.0;
         let mut all: Vec<f64> = (0..100_000).map(value).collect();
         let mut parts = sketch(all[..30_000].iter().copied());

@@ -145,7 +145,7 @@ impl Sample {
 }
 
 #[test]
-fn numbers_from_columns_are_those_from_rows() {
+fn aggregates_from_indexes_match_row_scan() {
     let sample = Sample::new();
     let masks = [
         RowMask::all(N_ROWS),
@@ -188,7 +188,7 @@ fn numbers_from_columns_are_those_from_rows() {
 }
 
 #[test]
-fn numbers_that_columns_do_not_tell_are_left_to_rows() {
+fn aggregates_over_unindexed_or_array_attributes_fall_back_to_row_scan() {
     let sample = Sample::new();
     let rows = RowMask::all(N_ROWS);
     for (folds, groups) in [
@@ -202,7 +202,7 @@ fn numbers_that_columns_do_not_tell_are_left_to_rows() {
 }
 
 #[test]
-fn groups_of_too_many_numbers_are_left_to_rows() {
+fn too_many_group_aggregates_fall_back_to_row_scan() {
     let n_rows = 40_000;
     let mut schema = NamespaceSchema {
         id_kind: Some(IdKind::Uint),

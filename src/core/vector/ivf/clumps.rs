@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn clumps_of_a_cluster_are_told_apart() {
+    fn distinct_clumps_within_a_cluster_are_separated() {
         for points in [2, 5, 9] {
             let (count, assigned) = find(&about(points, 400, 0.05), DIMS).expect("clumps");
             assert!((points..=2 * points).contains(&count), "{points}: {count}");
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_of_one_clump_or_equal_or_few_stay_together() {
+    fn uniform_identical_or_few_rows_are_not_split() {
         assert!(find(&about(1, 400, 1.0), DIMS).is_none());
         assert!(find(&about(1, 400, 0.0), DIMS).is_none());
         assert!(find(&about(2, 60, 0.05), DIMS).is_none());

@@ -45,7 +45,7 @@ mod tests {
     use super::{limit, mean};
 
     #[test]
-    fn limit_is_eight_times_the_length_that_a_share_of_vectors_has() {
+    fn outlier_limit_is_eight_times_the_norm_at_a_quantile() {
         let squares = || vec![1e30, 4.0, 1.0, 1.0, 4.0];
         assert_eq!(limit(squares(), 0.0), 64.0);
         assert_eq!(limit(squares(), 0.75), 256.0);
@@ -53,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn mean_leaves_out_what_would_move_it_away_from_all_others() {
+    fn mean_excludes_outliers() {
         let rows = [1.0, 2.0, 3.0, 2.0, 1e6, -1e6];
         assert_eq!(mean(&rows, 2), [2.0, 2.0]);
         assert_eq!(mean(&rows[..4], 2), [2.0, 2.0]);

@@ -41,7 +41,7 @@ mod tests {
     use super::{StopRule, margin};
 
     #[test]
-    fn limit_has_the_margin_at_the_usual_rank_and_falls_with_the_rank() {
+    fn stop_limit_applies_the_margin_at_its_reference_rank_and_falls_with_rank() {
         let rule = StopRule {
             margin: margin(9.0, 6.0, 2.0),
             rank: 20.0,

@@ -112,7 +112,7 @@ mod tests {
     use crate::vector::kernel::tests::Numbers;
 
     #[test]
-    fn transform_in_use_equals_the_portable_one_to_the_last_bit() {
+    fn selected_hadamard_transform_equals_the_portable_one() {
         for n in [64, 128, 256, 512, 4_096] {
             let (mut found, mut expected) = (Numbers(7).take(n), Numbers(7).take(n));
             hadamard(&mut found);

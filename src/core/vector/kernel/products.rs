@@ -115,7 +115,7 @@ mod tests {
     use crate::vector::kernel::tests::Numbers;
 
     #[test]
-    fn products_of_any_shape_are_those_of_a_plain_sum_to_the_last_bit() {
+    fn matrix_products_of_any_shape_equal_a_naive_sum_exactly() {
         for (dims, points, rows) in [
             (1, 1, 1),
             (3, 16, 5),

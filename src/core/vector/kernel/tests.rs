@@ -162,7 +162,7 @@ fn kernels_of_every_set_equal_scalar_bitwise() {
 }
 
 #[test]
-fn kernels_no_rows_write_nothing() {
+fn kernels_accept_zero_rows_without_panicking() {
     for kernels in available() {
         kernels.dot(&[1.0; 20], &[], &mut []);
         kernels.l2_squared(&[1.0; 20], &[], &mut []);

@@ -30,7 +30,7 @@ fn ids<T>(due: Vec<(NamespaceId, T)>) -> Vec<u128> {
 }
 
 #[test]
-fn hint_is_due_after_the_age_less_what_has_passed_and_the_turn_of_others() {
+fn hint_is_due_after_the_remaining_flush_age_plus_slack_and_jitter() {
     // (hint age, earlier wait of the rows, jitter, expected due time)
     let cases = [
         (0, 0, 0, 1_100),
@@ -60,7 +60,7 @@ fn rows_held_in_memory_are_due_without_a_hint() {
 }
 
 #[test]
-fn namespace_is_seen_to_once_at_a_time_and_hints_of_it_are_finished_together() {
+fn namespace_has_one_attempt_at_a_time_which_settles_all_earlier_hints() {
     let mut board = board();
     learn(&mut board, "a", &[1], 0, 1);
     learn(&mut board, "b", &[1, 2], 0, 1);
@@ -80,7 +80,7 @@ fn namespace_is_seen_to_once_at_a_time_and_hints_of_it_are_finished_together() {
 }
 
 #[test]
-fn what_came_to_nothing_is_looked_at_again_later() {
+fn busy_partial_and_failed_flushes_are_retried_after_a_delay() {
     let mut board = board();
     learn(&mut board, "a", &[1], 0, 1);
     let mut end = |attended, now_ms| {
@@ -104,7 +104,7 @@ fn what_came_to_nothing_is_looked_at_again_later() {
 }
 
 #[test]
-fn more_than_may_be_seen_to_at_once_waits_for_its_turn_oldest_first() {
+fn excess_flushes_queue_oldest_first() {
     let mut board = board();
     let most = limits::FINDER_IN_FLIGHT_MAX as u128;
     for n in 0..most + 5 {
@@ -137,7 +137,7 @@ fn unread(board: &Board, keys: &[&str]) -> Vec<String> {
 }
 
 #[test]
-fn hint_is_read_once_damaged_ones_twice_and_unknown_ones_are_left_alone() {
+fn valid_and_unknown_hints_are_read_once_and_corrupt_ones_twice() {
     let mut board = board();
     let keys = ["a", "b", "c"];
     assert_eq!(unread(&board, &keys), keys);
@@ -151,7 +151,7 @@ fn hint_is_read_once_damaged_ones_twice_and_unknown_ones_are_left_alone() {
 }
 
 #[test]
-fn hint_that_is_gone_is_forgotten_within_what_was_listed() {
+fn missing_hint_is_forgotten_only_within_the_listed_range() {
     let mut board = board();
     for (n, key) in ["a", "b", "c", "d"].into_iter().enumerate() {
         learn(&mut board, key, &[n as u128], 0, 1);

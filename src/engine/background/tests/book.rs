@@ -27,7 +27,7 @@ fn ids(hint: &DirtyHint) -> Vec<u128> {
 }
 
 #[test]
-fn hint_takes_the_place_of_the_one_before_and_tells_how_long_rows_waited() {
+fn new_hint_replaces_the_previous_one_and_records_how_long_rows_waited() {
     let mut book = Book::default();
     assert_eq!(book.draft(0), None);
     book.note(id(2), note(100, 0));
@@ -54,7 +54,7 @@ fn hint_takes_the_place_of_the_one_before_and_tells_how_long_rows_waited() {
 }
 
 #[test]
-fn hint_that_was_not_put_is_drafted_again_under_another_number() {
+fn failed_hint_upload_is_drafted_again_under_a_new_number() {
     let mut book = Book::default();
     book.note(id(1), note(0, 0));
     let lost = book.draft(0).expect("a note");
@@ -65,7 +65,7 @@ fn hint_that_was_not_put_is_drafted_again_under_another_number() {
 }
 
 #[test]
-fn flush_makes_a_note_void_and_rows_after_it_make_a_new_one_first() {
+fn flushed_hint_becomes_deletable_only_after_newer_rows_have_a_hint() {
     let mut book = Book::default();
     book.note(id(1), note(0, 0));
     book.note(id(2), note(0, 0));
@@ -91,7 +91,7 @@ fn flush_makes_a_note_void_and_rows_after_it_make_a_new_one_first() {
 }
 
 #[test]
-fn note_that_is_flushed_before_it_is_told_makes_no_hint() {
+fn rows_flushed_before_their_hint_is_written_need_no_hint() {
     let mut book = Book::default();
     book.note(id(1), note(0, 3));
     book.reconcile(&BTreeMap::from([tail(1, 3, Some(0))]));
@@ -101,7 +101,7 @@ fn note_that_is_flushed_before_it_is_told_makes_no_hint() {
 }
 
 #[test]
-fn more_namespaces_than_one_hint_holds_are_told_in_several() {
+fn namespaces_over_the_hint_limit_are_split_across_hints() {
     let most = limits::DIRTY_NAMESPACES_MAX;
     let mut book = Book::default();
     for n in 0..most as u128 + 10 {

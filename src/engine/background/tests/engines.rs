@@ -237,7 +237,7 @@ fn key(n: u64) -> String {
 }
 
 #[tokio::test(start_paused = true)]
-async fn tail_of_a_dead_writer_is_flushed_by_a_node_that_was_asked_nothing() {
+async fn tail_of_a_crashed_writer_is_flushed_by_an_idle_node() {
     let store = Store::new();
     let writer = node(&store, 1);
     let other = node(&store, 2);
@@ -256,7 +256,7 @@ async fn tail_of_a_dead_writer_is_flushed_by_a_node_that_was_asked_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn hint_of_a_writer_goes_when_it_has_flushed_and_comes_with_the_next_rows() {
+async fn hint_is_deleted_after_a_flush_and_recreated_by_the_next_write() {
     let store = Store::new();
     let writer = node(&store, 1);
     let other = node(&store, 2);
@@ -280,7 +280,7 @@ async fn hint_of_a_writer_goes_when_it_has_flushed_and_comes_with_the_next_rows(
 }
 
 #[tokio::test(start_paused = true)]
-async fn writer_that_goes_on_after_its_flush_has_a_hint_of_its_new_rows() {
+async fn write_after_a_flush_by_another_node_gets_a_new_hint() {
     let store = Store::new();
     let writer = node(&store, 1);
     writer.write(1).await;
@@ -318,7 +318,7 @@ async fn many_writes_make_a_hint_every_half_interval_at_most() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn idle_node_lists_once_an_interval_and_an_idle_namespace_asks_nothing() {
+async fn idle_node_lists_once_per_interval_and_sends_no_other_requests() {
     let store = Store::new();
     let node = node(&store, 1);
     node.write(1).await;
@@ -335,7 +335,7 @@ async fn idle_node_lists_once_an_interval_and_an_idle_namespace_asks_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn node_that_does_not_look_leaves_hints_and_asks_nothing_else() {
+async fn node_with_the_finder_disabled_only_writes_hints() {
     let store = Store::new();
     let options = BackgroundOptions {
         find: false,
@@ -393,7 +393,7 @@ async fn reader_that_holds_old_rows_flushes_them_without_a_hint() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn damaged_hint_is_told_and_deleted_and_one_of_a_newer_version_stays() {
+async fn corrupt_hints_are_reported_and_deleted_and_unknown_ones_are_kept() {
     let store = Store::new();
     let good = dirty::encode(&hint([7]));
     let mut damaged = good.clone();
@@ -428,7 +428,7 @@ async fn damaged_hint_is_told_and_deleted_and_one_of_a_newer_version_stays() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn two_nodes_that_find_at_once_make_one_segment() {
+async fn concurrent_finders_produce_one_segment() {
     let store = Store::new();
     let writer = node(&store, 1);
     writer.write(1).await;
@@ -448,7 +448,7 @@ async fn two_nodes_that_find_at_once_make_one_segment() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn store_that_fails_is_asked_again_and_the_loop_lives() {
+async fn hint_writer_and_finder_recover_from_a_store_outage() {
     let store = Store::new();
     let writer = node(&store, 1);
     store.down.store(ALL_DOWN, Ordering::SeqCst);
@@ -488,7 +488,7 @@ async fn dropped_namespace_needs_no_hint() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn idle_namespace_is_closed_and_opens_equal() {
+async fn idle_namespace_is_closed_and_reopens_with_its_rows() {
     let store = Store::new();
     let node = node(&store, 1);
     node.write(1).await;
@@ -513,7 +513,7 @@ async fn idle_namespace_is_closed_and_opens_equal() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn stopped_node_tells_of_its_last_rows() {
+async fn shutdown_writes_pending_hints_and_stops_background_requests() {
     let store = Store::new();
     let node = node(&store, 1);
     node.write(1).await;

@@ -255,7 +255,7 @@ async fn bad_row_is_refused_at_once_and_a_new_attribute_keeps_the_order() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn any_fault_of_any_create_leaves_each_row_once() {
+async fn load_with_a_fault_at_each_create_stores_each_row_once() {
     use CreateFault::{Duplicate, FalseExists, Late, Lose, LoseAnswer, Refuse};
     let expected = rows(&logged(&overlapping()).await).await;
     let healthy = Arc::new(FaultLayer::scripted(memory(), []));
@@ -316,7 +316,7 @@ async fn crash_after_any_create_leaves_a_prefix_that_the_same_load_completes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn merges_wait_for_the_end_of_a_load_and_its_memory_is_returned() {
+async fn compaction_waits_for_the_end_of_a_load_and_load_memory_is_freed() {
     let engine = loader(memory(), 1);
     let mut load = BulkLoad::new(&engine, &name());
     for n in 0..20 {
@@ -345,7 +345,7 @@ async fn merges_wait_for_the_end_of_a_load_and_its_memory_is_returned() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn slow_load_goes_on_through_the_log() {
+async fn slow_load_falls_back_to_the_log() {
     let clock = Arc::new(ManualClock::new(Timestamp(0)));
     let world = World {
         clock: clock.clone(),

@@ -84,7 +84,7 @@ async fn recall(
 }
 
 #[tokio::test]
-async fn vectors_in_clusters_are_found_through_updates_deletes_and_merges() {
+async fn vector_index_keeps_its_recall_through_updates_deletes_and_compaction() {
     let bucket = memory();
     let engine = engine_on(Arc::clone(&bucket), 1);
     for part in 0..3 {
@@ -119,7 +119,7 @@ async fn vectors_in_clusters_are_found_through_updates_deletes_and_merges() {
 }
 
 #[tokio::test]
-async fn codes_that_are_searched_often_come_into_memory_whole_and_no_answer_changes() {
+async fn hot_codes_become_resident_if_they_fit_and_results_are_unchanged() {
     for (cache_bytes, fit) in [(64 << 20, true), (256 << 10, false)] {
         let options = EngineOptions {
             cache_bytes,
@@ -165,7 +165,7 @@ async fn codes_that_are_searched_often_come_into_memory_whole_and_no_answer_chan
 }
 
 #[tokio::test]
-async fn segments_of_one_merge_share_clusters_and_come_to_be_searched_as_one() {
+async fn compaction_outputs_keep_their_recall_before_and_after_they_are_joined() {
     let compaction = Compaction {
         enabled: false,
         policy: Policy {
@@ -302,7 +302,7 @@ async fn resident_vectors_of_every_width_give_the_same_answers_without_a_read() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn broad_filter_gets_an_index_in_spare_memory_only_if_it_follows_the_vectors() {
+async fn broad_filter_gets_a_partial_index_only_if_correlated_with_the_vectors() {
     let world = World {
         compute: Arc::new(ComputePool::inline()),
         ..world_on(memory(), 1)
@@ -353,7 +353,7 @@ async fn join(engine: &Engine) {
 }
 
 #[tokio::test]
-async fn clusters_of_joined_segments_are_found_again_after_a_restart() {
+async fn stored_joined_clusters_are_reused_after_a_restart_or_rebuilt_if_corrupt() {
     let bucket = memory();
     let engine = engine_on(Arc::clone(&bucket), 1);
     for start in [0, 3_000] {
@@ -410,7 +410,7 @@ fn on_a_sheet(id: u64, dims: usize) -> RawValue {
 }
 
 #[tokio::test]
-async fn search_of_one_segment_looks_into_many_clusters_and_misses_no_more_than_it_may() {
+async fn search_of_a_multi_cluster_segment_meets_the_recall_target() {
     // The fewest rows that make more than one cluster.
     const DIMS: usize = 1_024;
     const ROWS: u64 = 4_200;

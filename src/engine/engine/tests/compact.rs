@@ -125,7 +125,7 @@ async fn only_orphans(bucket: &Arc<dyn Bucket>, known: &[String]) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn merge_changes_no_answer_on_any_engine() {
+async fn compaction_changes_no_query_result_on_any_engine() {
     let bucket = memory();
     let (engine, other) = (asked_only(&bucket, 1), asked_only(&bucket, 2));
     library(&engine).await;
@@ -172,7 +172,7 @@ async fn merge_changes_no_answer_on_any_engine() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn few_segments_are_merged_once_many_queries_without_a_write_looked_into_them() {
+async fn many_queries_without_a_write_trigger_compaction_of_few_segments() {
     let bucket = memory();
     let (engine, _) = by_itself(&bucket, 1);
     let ask = async |times: usize| {
@@ -198,7 +198,7 @@ async fn few_segments_are_merged_once_many_queries_without_a_write_looked_into_t
 }
 
 #[tokio::test(start_paused = true)]
-async fn merge_that_nobody_asked_for_is_told_to_whoever_asks_a_moment_later() {
+async fn recent_automatic_compaction_is_reported_once_to_a_manual_request() {
     let bucket = memory();
     let (engine, clock) = by_itself(&bucket, 1);
     let replaced = async || {
@@ -220,7 +220,7 @@ async fn merge_that_nobody_asked_for_is_told_to_whoever_asks_a_moment_later() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn namespace_that_wants_no_merges_has_none_until_that_is_left_to_its_servers() {
+async fn namespace_settings_disable_and_re_enable_automatic_compaction() {
     let bucket = memory();
     let (engine, _) = by_itself(&bucket, 1);
     let merging = |enabled: Option<bool>, max_segments: Option<u32>| SettingsChange {
@@ -256,7 +256,7 @@ async fn namespace_that_wants_no_merges_has_none_until_that_is_left_to_its_serve
 }
 
 #[tokio::test(start_paused = true)]
-async fn merges_come_by_themselves_and_keep_segments_few() {
+async fn automatic_compaction_bounds_the_segment_count() {
     let bucket = memory();
     let (engine, _) = by_itself(&bucket, 1);
     let mut expected = BTreeMap::new();
@@ -288,7 +288,7 @@ async fn merges_come_by_themselves_and_keep_segments_few() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn merge_that_a_dead_engine_left_is_made_by_the_next_that_opens_the_namespace() {
+async fn overdue_compaction_runs_when_the_next_engine_opens_the_namespace() {
     let bucket = memory();
     let first = asked_only(&bucket, 1);
     library(&first).await;
@@ -301,7 +301,7 @@ async fn merge_that_a_dead_engine_left_is_made_by_the_next_that_opens_the_namesp
 }
 
 #[tokio::test(start_paused = true)]
-async fn engine_that_only_reads_merges_what_a_dead_one_left() {
+async fn reader_takes_over_compaction_from_a_dead_writer() {
     let bucket = memory();
     let writer = asked_only(&bucket, 1);
     write(&writer, upsert([(0, 0)])).await;
@@ -323,7 +323,7 @@ async fn engine_that_only_reads_merges_what_a_dead_one_left() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn segments_without_a_live_row_just_leave() {
+async fn fully_deleted_segments_are_removed_without_a_rewrite() {
     let bucket = memory();
     let engine = asked_only(&bucket, 1);
     write(&engine, upsert((0..5).map(|id| (id, id)))).await;
@@ -357,7 +357,7 @@ async fn segments_without_a_live_row_just_leave() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn segment_is_written_anew_alone_once_a_fifth_of_it_is_gone() {
+async fn segment_is_compacted_once_a_fifth_of_its_rows_are_deleted() {
     let bucket = memory();
     let engine = asked_only(&bucket, 1);
     write(&engine, upsert((0..100).map(|id| (id, id)))).await;
@@ -381,7 +381,7 @@ async fn segment_is_written_anew_alone_once_a_fifth_of_it_is_gone() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn all_that_is_asked_for_leaves_one_segment_and_no_dead_row() {
+async fn full_compaction_leaves_one_segment_and_no_deleted_rows() {
     let bucket = memory();
     let engine = asked_only(&bucket, 1);
     for n in 0..3 {
@@ -402,7 +402,7 @@ async fn all_that_is_asked_for_leaves_one_segment_and_no_dead_row() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn merge_into_several_segments_cuts_them_by_id() {
+async fn compaction_outputs_have_disjoint_id_ranges() {
     let bucket = memory();
     let policy = Policy {
         fan_in: 8,
@@ -460,7 +460,7 @@ fn years(filterable: Option<bool>) -> SchemaSpec {
 }
 
 #[tokio::test(start_paused = true)]
-async fn merge_has_the_indexes_that_are_wanted_now_and_no_attribute_that_was_dropped() {
+async fn compaction_builds_new_indexes_and_omits_dropped_attributes() {
     for dropped in [false, true] {
         let bucket = memory();
         let engine = asked_only(&bucket, 1);

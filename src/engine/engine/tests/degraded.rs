@@ -101,7 +101,7 @@ fn home(segment: usize) -> i64 {
 }
 
 #[tokio::test]
-async fn query_with_a_damaged_segment_is_an_error_unless_it_allows_to_lack_its_rows() {
+async fn query_of_a_corrupt_segment_fails_unless_degraded_results_are_allowed() {
     let bucket = memory();
     let writer = library(&bucket).await;
     let whole = rows_of(

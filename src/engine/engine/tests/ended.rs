@@ -50,7 +50,7 @@ async fn keys_of(bucket: &Arc<dyn Bucket>, id: NamespaceId) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn namespace_deleted_by_mistake_comes_back_as_it_was() {
+async fn undelete_restores_the_namespace_on_every_engine() {
     let bucket = memory();
     let (a, b) = (keeping(&bucket, 1, u64::MAX), keeping(&bucket, 2, u64::MAX));
     library(&a).await;
@@ -84,7 +84,7 @@ async fn namespace_deleted_by_mistake_comes_back_as_it_was() {
 }
 
 #[tokio::test]
-async fn undelete_of_what_lives_or_never_was_changes_nothing() {
+async fn undelete_of_a_live_or_unknown_name_is_refused() {
     let bucket = memory();
     let engine = keeping(&bucket, 1, u64::MAX);
     let error = engine.undelete(&name()).await.expect_err("it never was");
@@ -104,7 +104,7 @@ async fn undelete_of_what_lives_or_never_was_changes_nothing() {
 }
 
 #[tokio::test]
-async fn namespace_past_its_grace_leaves_its_birth_and_its_end_and_the_name_is_free() {
+async fn reap_leaves_only_the_birth_record_and_a_manifest_and_frees_the_name() {
     let bucket = memory();
     let (engine, stale) = (keeping(&bucket, 1, 0), keeping(&bucket, 2, 0));
     let id = library(&engine).await;
@@ -143,7 +143,7 @@ async fn namespace_past_its_grace_leaves_its_birth_and_its_end_and_the_name_is_f
 }
 
 #[tokio::test]
-async fn writer_that_sleeps_through_the_end_is_never_acknowledged_by_what_is_gone() {
+async fn stale_writer_of_a_reaped_namespace_writes_to_a_new_incarnation() {
     let bucket = memory();
     let engine = keeping(&bucket, 1, 0);
     for round in 0..3 {
@@ -163,7 +163,7 @@ async fn writer_that_sleeps_through_the_end_is_never_acknowledged_by_what_is_gon
 }
 
 #[tokio::test]
-async fn reader_whose_files_went_with_the_namespace_is_told_that_it_is_gone() {
+async fn stale_reader_of_a_reaped_namespace_gets_not_found() {
     let bucket = memory();
     let (engine, reader) = (keeping(&bucket, 1, 0), keeping(&bucket, 2, 0));
     library(&engine).await;
@@ -187,7 +187,7 @@ async fn reader_whose_files_went_with_the_namespace_is_told_that_it_is_gone() {
 }
 
 #[tokio::test]
-async fn purged_namespace_goes_at_once_whatever_the_grace() {
+async fn purged_namespace_is_reaped_without_a_grace_period() {
     let bucket = memory();
     let mut options = EngineOptions::default();
     options.gc.undelete_grace_ms = u64::MAX;
@@ -199,7 +199,7 @@ async fn purged_namespace_goes_at_once_whatever_the_grace() {
 }
 
 #[tokio::test]
-async fn log_of_a_namespace_that_ended_stays_over_http_until_no_node_trusts_its_proof() {
+async fn reap_on_a_remote_store_keeps_the_log_until_freshness_proofs_expire() {
     let dated = Arc::new(DatedBucket::new(
         memory(),
         StoreKind::Http,
@@ -225,7 +225,7 @@ async fn log_of_a_namespace_that_ended_stays_over_http_until_no_node_trusts_its_
 }
 
 #[tokio::test]
-async fn namespace_that_an_older_version_half_restored_ends_after_all() {
+async fn namespace_half_restored_by_an_older_version_is_still_reaped() {
     let bucket = memory();
     let engine = keeping(&bucket, 1, 0);
     let id = library(&engine).await;
@@ -242,7 +242,7 @@ async fn namespace_that_an_older_version_half_restored_ends_after_all() {
 }
 
 #[tokio::test]
-async fn namespace_that_is_pinned_stays_until_it_is_not() {
+async fn pinned_namespace_is_not_reaped_until_unpinned() {
     let bucket = memory();
     let engine = keeping(&bucket, 1, 0);
     let id = library(&engine).await;
@@ -268,7 +268,7 @@ async fn namespace_that_is_pinned_stays_until_it_is_not() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn ends_and_returns_on_a_store_that_fails_come_out_whole() {
+async fn delete_undelete_and_reap_survive_store_faults() {
     let mut returned = 0;
     for seed in 0..40 {
         let inner = memory();
@@ -339,7 +339,7 @@ async fn grace_counts_from_the_last_deletion() {
 }
 
 #[tokio::test]
-async fn undelete_that_died_half_way_is_finished_by_whoever_asks_next() {
+async fn interrupted_undelete_is_completed_by_the_next_request() {
     let bucket = memory();
     let (engine, stale) = (keeping(&bucket, 1, u64::MAX), keeping(&bucket, 2, u64::MAX));
     let id = library(&engine).await;
@@ -356,7 +356,7 @@ async fn undelete_that_died_half_way_is_finished_by_whoever_asks_next() {
 }
 
 #[tokio::test]
-async fn purge_of_an_earlier_life_does_not_end_a_later_one() {
+async fn undelete_cancels_a_purge_so_the_next_delete_has_its_grace_period() {
     let bucket = memory();
     let engine = keeping(&bucket, 1, u64::MAX);
     library(&engine).await;
@@ -372,7 +372,7 @@ async fn purge_of_an_earlier_life_does_not_end_a_later_one() {
 }
 
 #[tokio::test]
-async fn slot_that_reaches_a_removed_log_is_removed_too() {
+async fn stale_flush_of_a_reaped_namespace_fails_and_leaves_no_stray_slot() {
     let bucket = memory();
     let (engine, stale) = (keeping(&bucket, 1, 0), keeping(&bucket, 2, 0));
     let id = library(&engine).await;

@@ -110,7 +110,7 @@ async fn flusher_that_wakes_after_others_flushed_commits_nothing() {
 
 // Uses real time: a paused clock would auto-advance to the age-based flush.
 #[tokio::test]
-async fn rows_written_while_a_flush_uploads_stay_in_the_log_and_open_again() {
+async fn rows_written_during_a_flush_stay_in_the_tail_and_survive_a_reopen() {
     for at in STAGES {
         let mut stalled = stalled_at(at).await;
         for (id, year) in [(2, 20), (3, 3), (4, 4)] {

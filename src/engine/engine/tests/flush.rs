@@ -145,7 +145,7 @@ async fn write_after_a_flush_supersedes_and_deletes_flushed_documents() {
 }
 
 #[tokio::test]
-async fn condition_looks_at_flushed_documents() {
+async fn write_condition_sees_flushed_documents() {
     let bucket = memory();
     let engine = engine_on(Arc::clone(&bucket), 1);
     engine
@@ -183,7 +183,7 @@ async fn condition_looks_at_flushed_documents() {
 }
 
 #[tokio::test]
-async fn condition_of_an_engine_that_opened_again_looks_at_what_was_flushed_meanwhile() {
+async fn write_condition_after_a_reopen_sees_documents_flushed_meanwhile() {
     let bucket = memory();
     let (stale, writer) = (
         engine_on(Arc::clone(&bucket), 1),
@@ -234,7 +234,7 @@ async fn open_after_a_flush_reads_no_row() {
 }
 
 #[tokio::test]
-async fn flushes_of_two_engines_at_once_both_end_and_lose_nothing() {
+async fn concurrent_flushes_of_two_engines_lose_nothing() {
     let bucket = memory();
     let (a, b) = (
         engine_on(Arc::clone(&bucket), 1),
@@ -304,7 +304,7 @@ async fn log_of_a_busy_namespace_is_truncated_an_hour_behind_over_http() {
 }
 
 #[tokio::test]
-async fn log_on_azure_outlives_the_longest_token() {
+async fn log_on_azure_is_truncated_thirty_hours_behind() {
     truncates_behind("az://container", 30).await;
 }
 
@@ -332,7 +332,7 @@ async fn truncates_behind(url: &'static str, hours: i64) {
 }
 
 #[tokio::test]
-async fn log_of_a_namespace_left_alone_is_deleted_by_a_later_look() {
+async fn log_of_an_idle_namespace_is_truncated_by_a_later_sweep() {
     let dated = Arc::new(DatedBucket::new(
         memory(),
         StoreKind::Http,
@@ -374,7 +374,7 @@ async fn log_of_a_namespace_left_alone_is_deleted_by_a_later_look() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn flush_that_cannot_succeed_lets_the_log_grow_no_more() {
+async fn failing_flush_backs_off_and_appends_no_slots() {
     let bucket = memory();
     let writer = engine_on(Arc::clone(&bucket), 1);
     writer
@@ -423,7 +423,7 @@ async fn flush_that_cannot_succeed_lets_the_log_grow_no_more() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn idle_namespace_is_flushed_once_and_then_asks_nothing() {
+async fn idle_namespace_is_flushed_once_and_then_makes_no_store_requests() {
     let bucket = Arc::new(CountingLayer::new(memory()));
     let mut world = world_on(bucket.clone(), 1);
     world.compute = Arc::new(ComputePool::inline());
@@ -505,7 +505,7 @@ async fn full_tail_of_a_restarted_engine_is_flushed_and_takes_writes_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn claim_of_a_dead_flusher_is_taken_back_after_its_patience() {
+async fn flush_claim_of_a_dead_engine_is_revoked_after_its_timeout() {
     // Creates: birth record, first slot, name, write, claim; the documents never come, nor the abort.
     let inner = memory();
     let script = (6..30).map(|nth| (nth, CreateFault::Refuse));
@@ -536,7 +536,7 @@ async fn claim_of_a_dead_flusher_is_taken_back_after_its_patience() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn index_is_up_to_date_soon_after_a_client_looked() {
+async fn polling_client_triggers_a_prompt_but_rate_limited_flush() {
     let clock = Arc::new(ManualClock::new(Timestamp(1_700_000_000_000)));
     clock.advance_ms(1);
     let world = World {

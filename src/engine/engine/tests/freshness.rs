@@ -123,7 +123,7 @@ async fn commit_and_strong_read_renew_one_proof() {
 }
 
 #[tokio::test]
-async fn open_and_adoption_date_the_proof() {
+async fn open_and_advance_renew_the_freshness_proof() {
     let store = Store::of(StoreKind::Http);
     let (writer, reader) = (store.engine(1), store.engine(2));
     write(&writer, 1).await;
@@ -140,7 +140,7 @@ async fn open_and_adoption_date_the_proof() {
 }
 
 #[tokio::test]
-async fn strong_read_on_a_store_that_cannot_vouch_costs_two_requests() {
+async fn strong_read_without_freshness_proofs_costs_two_requests() {
     for kind in [StoreKind::Memory, StoreKind::Local] {
         let store = Store::of(kind);
         let engine = store.engine(1);

@@ -100,7 +100,7 @@ async fn lacking(engine: &Engine) -> usize {
 }
 
 #[tokio::test(start_paused = true)]
-async fn attribute_made_filterable_is_indexed_by_itself_and_answers_stay() {
+async fn attribute_made_filterable_is_indexed_automatically_with_the_same_results() {
     let bucket = memory();
     let (engine, _) = engine_at(&bucket, 1);
     library(&engine).await;
@@ -141,7 +141,7 @@ async fn attribute_made_filterable_is_indexed_by_itself_and_answers_stay() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn index_that_a_dead_engine_left_is_built_by_the_next_that_is_asked() {
+async fn index_build_of_a_dead_engine_is_taken_over_after_its_claim_expires() {
     let bucket = memory();
     let (first, _) = engine_at(&bucket, 1);
     library(&first).await;
@@ -184,7 +184,7 @@ async fn index_that_a_dead_engine_left_is_built_by_the_next_that_is_asked() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn build_with_a_fault_at_each_create_ends_and_changes_no_answer() {
+async fn index_build_with_a_fault_at_each_create_completes_with_the_same_results() {
     use CreateFault::{Duplicate, FalseExists, Late, Lose, LoseAnswer, Refuse};
     let bucket = memory();
     let (first, _) = engine_at(&bucket, 1);
@@ -221,7 +221,7 @@ async fn build_with_a_fault_at_each_create_ends_and_changes_no_answer() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn flush_while_an_index_is_built_applies_as_the_build_does() {
+async fn flush_during_an_index_build_keeps_the_effects_of_both() {
     let bucket = memory();
     let faulty = Arc::new(FaultLayer::new(
         Arc::clone(&bucket),
@@ -251,7 +251,7 @@ async fn flush_while_an_index_is_built_applies_as_the_build_does() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn builds_of_two_engines_for_one_segment_come_to_one() {
+async fn racing_index_builds_of_one_segment_commit_only_one_index() {
     let bucket = memory();
     let faulty = Arc::new(FaultLayer::new(
         Arc::clone(&bucket),
@@ -287,7 +287,7 @@ async fn builds_of_two_engines_for_one_segment_come_to_one() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn attribute_that_goes_while_its_index_is_built_harms_nothing() {
+async fn dropping_or_unindexing_an_attribute_stops_its_pending_index_builds() {
     for drops in [true, false] {
         let bucket = memory();
         let faulty = Arc::new(FaultLayer::new(
@@ -335,7 +335,7 @@ async fn attribute_that_goes_while_its_index_is_built_harms_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn damaged_documents_keep_their_segment_from_an_index_and_no_other() {
+async fn corrupt_documents_fail_only_their_own_segments_index_build() {
     let bucket = memory();
     let (writer, _) = engine_at(&bucket, 1);
     library(&writer).await;
@@ -367,7 +367,7 @@ async fn damaged_documents_keep_their_segment_from_an_index_and_no_other() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn query_that_would_look_at_too_many_rows_one_by_one_is_refused_until_the_index_is_there() {
+async fn unindexed_scan_over_the_row_limit_is_refused_until_the_index_is_built() {
     let bucket = memory();
     let (engine, _) = engine_at(&bucket, 1);
     let most = limits::UNINDEXED_ROWS_MAX as i64;

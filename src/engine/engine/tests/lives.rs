@@ -7,7 +7,7 @@ use crate::store::case_folding::CaseInsensitiveBucket;
 use crate::store::fault::Point;
 
 #[tokio::test]
-async fn drop_through_a_handle_of_an_ended_incarnation_drops_the_new_one() {
+async fn drop_through_a_stale_handle_drops_the_current_incarnation() {
     let bucket = memory();
     let (a, b) = (engine_on(Arc::clone(&bucket), 1), engine_on(bucket, 2));
     a.write(&name(), upsert([(1, 1)]), None)
@@ -75,7 +75,7 @@ async fn eventual_read_counts_staleness_from_the_beginning_of_a_slow_open() {
 }
 
 #[tokio::test]
-async fn name_that_a_file_system_folds_onto_another_is_refused_and_changes_nothing() {
+async fn names_that_collide_on_a_case_insensitive_store_are_refused() {
     let engine = engine_on(Arc::new(CaseInsensitiveBucket::new(StoreKind::Local)), 1);
     tools::write(&engine, upsert([(1, 1)])).await;
     let other = NamespaceName::parse(&name().as_str().to_uppercase()).expect("a name");

@@ -35,7 +35,7 @@ async fn damaged(bucket: &Arc<dyn Bucket>) -> String {
 }
 
 #[tokio::test]
-async fn damage_is_marked_once_and_told_by_health_and_metrics() {
+async fn corrupt_object_is_quarantined_once_and_reported_in_health_and_metrics() {
     let bucket = memory();
     let key = damaged(&bucket).await;
     let counting = Arc::new(CountingLayer::new(Arc::clone(&bucket)));
@@ -73,7 +73,7 @@ async fn damage_is_marked_once_and_told_by_health_and_metrics() {
 }
 
 #[tokio::test]
-async fn marker_that_cannot_be_written_hides_nothing() {
+async fn corruption_is_reported_even_if_its_quarantine_marker_cannot_be_written() {
     let bucket = memory();
     let key = damaged(&bucket).await;
     let script = (1..=10).map(|n| (n, CreateFault::Refuse));
@@ -91,7 +91,7 @@ async fn marker_that_cannot_be_written_hides_nothing() {
 }
 
 #[tokio::test]
-async fn marker_of_another_server_stays_as_it_is() {
+async fn existing_quarantine_marker_is_not_overwritten() {
     let bucket = memory();
     let key = damaged(&bucket).await;
     let mark = path::quarantine(&key);

@@ -85,7 +85,7 @@ fn footers_and_pages(cost: &StoreCounts) -> u64 {
 }
 
 #[tokio::test]
-async fn cold_open_costs_names_state_and_tail_whatever_the_rows() {
+async fn cold_open_cost_does_not_depend_on_the_row_count() {
     let mut costs = Vec::new();
     for rows_each in [10, 10_000] {
         let stored = Fixture::of(rows_each).await;
@@ -122,7 +122,7 @@ async fn cold_open_costs_names_state_and_tail_whatever_the_rows() {
 }
 
 #[tokio::test]
-async fn cold_open_without_a_hint_costs_a_listing_and_the_newest_manifest_more() {
+async fn cold_open_without_a_hint_costs_one_more_list_and_one_more_get() {
     let stored = Fixture::of(10).await;
     let (with, _) = stored.cost(&stored.engine(), newest(), TAIL as usize).await;
     let hint = path::name_hint(&name());
@@ -134,7 +134,7 @@ async fn cold_open_without_a_hint_costs_a_listing_and_the_newest_manifest_more()
 }
 
 #[tokio::test]
-async fn first_query_beside_touched_ids_looks_them_up_in_segments_that_may_have_them() {
+async fn first_query_looks_up_tail_ids_only_in_segments_that_may_hold_them() {
     let stored = Fixture::of(2_000).await;
     let writer = stored.engine();
     // One document of the second segment is written again, one of the third is deleted.

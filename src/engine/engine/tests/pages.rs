@@ -66,7 +66,7 @@ async fn change(engine: &Engine, step: i64) {
 }
 
 #[tokio::test]
-async fn pages_are_of_one_state_whatever_is_written_between_them() {
+async fn pages_read_one_state_despite_writes_between_them() {
     for (query, limit) in [
         (by_year(false, 10_000), 7),
         (by_year(true, 10_000), 9),
@@ -102,7 +102,7 @@ async fn pages_are_of_one_state_whatever_is_written_between_them() {
 }
 
 #[tokio::test]
-async fn pages_of_groups_are_of_one_state() {
+async fn pages_of_groups_read_one_state() {
     let engine = engine_on(memory(), 1);
     library(&engine).await;
     let ask = |limit, cursor: Option<Cursor>, paging| QueryRequest {
@@ -144,7 +144,7 @@ async fn pages_of_groups_are_of_one_state() {
 }
 
 #[tokio::test]
-async fn state_of_the_past_is_read_from_the_log_by_a_node_that_never_had_it() {
+async fn past_state_is_rebuilt_from_the_log_on_a_cold_node() {
     let bucket = memory();
     let writer = engine_on(Arc::clone(&bucket), 1);
     let mut seen: Vec<(WalSeq, Vec<u64>)> = Vec::new();
@@ -193,7 +193,7 @@ async fn state_of_the_past_is_read_from_the_log_by_a_node_that_never_had_it() {
 }
 
 #[tokio::test]
-async fn state_that_nobody_asks_for_is_let_go_and_read_again() {
+async fn idle_past_state_is_evicted_and_reloaded_on_demand() {
     let mut world = world_on(memory(), 1);
     let clock = Arc::new(ManualClock::new(Timestamp(1_700_000_000_000)));
     world.clock = Arc::clone(&clock) as Arc<dyn crate::types::Clock>;
@@ -215,7 +215,7 @@ async fn state_that_nobody_asks_for_is_let_go_and_read_again() {
 }
 
 #[tokio::test]
-async fn state_beyond_the_log_is_gone_and_says_so() {
+async fn cursor_into_a_truncated_log_fails_with_state_not_retained() {
     let bucket = memory();
     let options = EngineOptions {
         keep_blocks: 0,
@@ -249,7 +249,7 @@ async fn state_beyond_the_log_is_gone_and_says_so() {
 }
 
 #[tokio::test]
-async fn log_of_the_history_stays_and_goes_with_the_next_look_once_that_is_over() {
+async fn log_is_kept_for_history_and_truncated_after_retention_expires() {
     let bucket = memory();
     let mut world = world_on(Arc::clone(&bucket), 1);
     // Long before any object is written, by the store's dates.
@@ -296,7 +296,7 @@ async fn log_of_the_history_stays_and_goes_with_the_next_look_once_that_is_over(
 }
 
 #[tokio::test]
-async fn cursor_of_a_namespace_that_was_dropped_is_gone_also_under_the_same_name() {
+async fn cursor_of_a_dropped_namespace_is_refused_even_if_the_name_is_reused() {
     let bucket = memory();
     let (a, b) = (engine_on(Arc::clone(&bucket), 1), engine_on(bucket, 2));
     library(&a).await;

@@ -34,7 +34,7 @@ async fn read(
 }
 
 #[tokio::test]
-async fn session_read_asks_the_store_only_until_it_knows_the_state_it_names() {
+async fn session_read_contacts_the_store_only_when_behind_min_seq() {
     let bucket = memory();
     let counting = Arc::new(CountingLayer::new(Arc::clone(&bucket)));
     let writer = engine_on(bucket, 1);
@@ -66,7 +66,7 @@ async fn session_read_asks_the_store_only_until_it_knows_the_state_it_names() {
 }
 
 #[tokio::test]
-async fn eventual_read_asks_the_store_once_what_it_knows_is_too_old() {
+async fn eventual_read_contacts_the_store_only_beyond_max_staleness() {
     let bucket = memory();
     let counting = Arc::new(CountingLayer::new(Arc::clone(&bucket)));
     let writer = engine_on(bucket, 1);
@@ -93,7 +93,7 @@ async fn eventual_read_asks_the_store_once_what_it_knows_is_too_old() {
 }
 
 #[tokio::test]
-async fn questions_of_a_request_are_of_one_state_though_a_write_lands_between() {
+async fn subqueries_see_one_state_despite_a_concurrent_write() {
     let bucket = memory();
     let writer = halved(&bucket).await;
     let reader = reader(&bucket).await;
@@ -140,7 +140,7 @@ async fn questions_of_a_request_are_of_one_state_though_a_write_lands_between() 
 
 /// Documents have the vector (id, id): deleted ones, and ones that the filter keeps out, lie among the others.
 #[tokio::test]
-async fn recall_searches_by_vectors_of_live_documents_for_those_the_filter_keeps() {
+async fn recall_samples_live_vectors_and_applies_the_filter_to_results() {
     let engine = engine_on(memory(), 1);
     let put = |ids: std::ops::Range<i64>| upsert(ids.map(|id| (id, id)));
     let steps = [
@@ -211,7 +211,7 @@ async fn assert_found_in_tail_and_segment(engine: &Engine, query: &Query, expect
 
 /// Every segment batch and tail part starts with similar rows. Truncating without the limit would let them crowd out later ones.
 #[tokio::test]
-async fn rows_alike_in_every_part_do_not_crowd_out_those_after() {
+async fn rows_over_the_per_group_limit_do_not_crowd_out_later_groups() {
     const ALIKE: i64 = 16_000;
     let engine = engine_on(memory(), 1);
     for start in (0..ALIKE + 2_000).step_by(2_000) {
@@ -234,7 +234,7 @@ async fn rows_alike_in_every_part_do_not_crowd_out_those_after() {
 
 /// The nearest rows across all tail parts win, with ties going to the smallest ids.
 #[tokio::test]
-async fn nearest_rows_of_a_tail_of_several_parts_come_from_each_of_them() {
+async fn vector_search_finds_the_nearest_rows_across_all_tail_chunks() {
     const ROWS: i64 = 18_000;
     let engine = engine_on(memory(), 1);
     // Four rows share each position, one from each quarter.
@@ -267,7 +267,7 @@ async fn nearest_rows_of_a_tail_of_several_parts_come_from_each_of_them() {
 }
 
 #[tokio::test]
-async fn plan_over_dead_rows_tells_them_from_live_ones() {
+async fn plan_and_coverage_exclude_dead_rows_from_live_counts() {
     let engine = engine_on(memory(), 1);
     let steps = [
         upsert((0..10).map(|id| (id, 1))),
@@ -308,7 +308,7 @@ async fn plan_over_dead_rows_tells_them_from_live_ones() {
 
 /// In a multi-batch segment, the first batches have enough matches but none of the winners.
 #[tokio::test]
-async fn last_rows_by_id_that_a_filter_keeps_are_of_the_last_batch() {
+async fn filtered_query_by_descending_id_finds_winners_in_the_last_batch() {
     const ROWS: i64 = 18_000;
     let engine = engine_on(memory(), 1);
     for start in (0..ROWS).step_by(6_000) {
@@ -337,7 +337,7 @@ async fn last_rows_by_id_that_a_filter_keeps_are_of_the_last_batch() {
 
 /// Positive and negative zero are one key: as a value, as an element, and within one list.
 #[tokio::test]
-async fn groups_of_zeros_of_either_sign_are_one() {
+async fn positive_and_negative_zero_form_one_group() {
     let engine = engine_on(memory(), 1);
     let rows = json!([
         {"id": 1, "f": 0.0, "l": [-0.0, 0.0]},

@@ -205,7 +205,7 @@ fn metric(engine: &Engine, name: &str) -> f64 {
 }
 
 #[tokio::test(start_paused = true)]
-async fn damage_of_any_section_of_an_index_changes_no_answer_and_is_mended_by_itself() {
+async fn corrupt_index_section_gives_no_wrong_result_and_is_rebuilt_automatically() {
     let origin = memory();
     let writer = library(&origin).await;
     let (first, _) = engine_at(&origin, 2);
@@ -272,7 +272,7 @@ async fn damage_of_any_section_of_an_index_changes_no_answer_and_is_mended_by_it
 }
 
 #[tokio::test(start_paused = true)]
-async fn index_that_is_gone_or_short_is_built_again_and_writes_go_on() {
+async fn missing_or_truncated_index_is_rebuilt_after_a_write_detects_it() {
     let origin = memory();
     let writer = library(&origin).await;
     let expected = whole_answers(&engine_at(&origin, 2).0).await;
@@ -339,7 +339,7 @@ async fn flush_that_meets_a_damaged_footer_works_once_the_index_is_built_again()
 }
 
 #[tokio::test(start_paused = true)]
-async fn index_whose_documents_are_damaged_too_costs_no_slot_and_no_endless_work() {
+async fn rebuild_of_an_index_with_corrupt_documents_backs_off_and_appends_no_slots() {
     let bucket = memory();
     let writer = library(&bucket).await;
     let (key, sections) = sections(&writer).await;
@@ -367,7 +367,7 @@ async fn index_whose_documents_are_damaged_too_costs_no_slot_and_no_endless_work
 }
 
 #[tokio::test(start_paused = true)]
-async fn index_that_reads_well_again_is_left_as_it_is() {
+async fn index_is_not_rebuilt_after_transient_corruption() {
     let bucket = memory();
     let writer = library(&bucket).await;
     let expected = whole_answers(&engine_at(&bucket, 2).0).await;
@@ -394,7 +394,7 @@ async fn index_that_reads_well_again_is_left_as_it_is() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn repair_by_two_engines_while_rows_go_comes_to_one_index() {
+async fn index_repair_by_two_engines_during_a_delete_builds_one_index() {
     let inner = memory();
     let writer = library(&inner).await;
     let (key, sections) = sections(&writer).await;

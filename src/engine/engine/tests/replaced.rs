@@ -165,7 +165,7 @@ async fn eventual_query_whose_bitmap_was_replaced_answers_from_the_new_state() {
 }
 
 #[tokio::test]
-async fn bitmap_that_is_gone_and_referred_to_is_corrupted_for_queries_and_descriptions() {
+async fn missing_referenced_bitmap_fails_query_and_describe_as_corrupt() {
     let bucket = memory();
     halved(&bucket).await;
     let reader = reader(&bucket).await;
@@ -180,7 +180,7 @@ async fn bitmap_that_is_gone_and_referred_to_is_corrupted_for_queries_and_descri
 }
 
 #[tokio::test]
-async fn description_and_condition_go_on_where_a_bitmap_was_replaced() {
+async fn describe_and_conditional_write_survive_a_replaced_bitmap() {
     let bucket = memory();
     let writer = halved(&bucket).await;
     let (counts, writes) = (reader(&bucket).await, reader(&bucket).await);

@@ -62,7 +62,7 @@ async fn namespace_with_a_damaged_slot_can_be_deleted() {
 }
 
 #[tokio::test]
-async fn namespace_serves_again_without_the_documents_whose_loss_is_accepted() {
+async fn accept_loss_restores_service_without_the_corrupt_slots_documents() {
     for place in PLACES {
         for at in 0..3 {
             let bucket = memory();
@@ -154,7 +154,7 @@ async fn namespace_can_be_deleted_whichever_object_is_damaged_or_missing() {
 }
 
 #[tokio::test]
-async fn loss_of_any_slot_costs_its_own_documents_alone() {
+async fn losing_any_slot_loses_at_most_one_slots_documents() {
     for bytes_max in BLOCKS {
         let keys = store(bytes_max).await.1;
         let slots: Vec<String> = keys

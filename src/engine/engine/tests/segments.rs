@@ -37,7 +37,7 @@ async fn files(bucket: &Arc<dyn Bucket>, end: &str) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn segment_of_few_values_is_passed_over_for_a_value_between_them() {
+async fn low_cardinality_segment_is_pruned_for_an_absent_value_within_its_range() {
     let bucket = memory();
     let engine = engine_on(Arc::clone(&bucket), 1);
     let years = (1_i64..50).map(|id| (id, if id % 2 == 0 { 1_900 } else { 1_950 }));
@@ -108,7 +108,7 @@ async fn coverage_of_segments_and_tail_counts_each_live_row_once() {
 }
 
 #[tokio::test]
-async fn query_of_an_object_that_the_newest_state_refers_to_and_is_gone_is_corrupted() {
+async fn missing_segment_file_of_the_newest_state_is_reported_as_corrupt() {
     for end in [".parquet", ".idx"] {
         let bucket = memory();
         drop(flushed(&bucket).await);
@@ -144,7 +144,7 @@ async fn query_of_an_object_that_the_newest_state_refers_to_and_is_gone_is_corru
 }
 
 #[tokio::test]
-async fn condition_looks_at_documents_in_segments() {
+async fn write_condition_sees_documents_in_segments() {
     let bucket = memory();
     drop(flushed(&bucket).await);
     let engine = engine_on(bucket, 2);
@@ -192,7 +192,7 @@ fn nearest() -> Query {
 }
 
 #[tokio::test]
-async fn scan_above_the_cache_costs_the_same_each_time_and_leaves_what_rows_were_read_by() {
+async fn oversized_scan_has_a_steady_cost_and_evicts_no_cached_rows() {
     let bucket = memory();
     let writer = engine_on(Arc::clone(&bucket), 1);
     for n in 0..4 {

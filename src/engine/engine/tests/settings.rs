@@ -36,7 +36,7 @@ async fn refuse_all(engine: &Engine, context: &str) {
 }
 
 #[tokio::test]
-async fn read_only_is_true_of_every_engine_from_its_acknowledgement_on() {
+async fn read_only_applies_on_every_engine_once_acknowledged() {
     let bucket = memory();
     let (a, b) = (
         engine_on(Arc::clone(&bucket), 1),
@@ -124,7 +124,7 @@ async fn settings_outlive_blocks_flushes_and_manifests() {
 }
 
 #[tokio::test]
-async fn writes_that_race_a_change_to_read_only_end_before_it() {
+async fn writes_racing_read_only_commit_before_it_or_are_refused() {
     for seed in 0..8 {
         let bucket = memory();
         let engines = [

@@ -133,7 +133,7 @@ async fn damaged_slot_stops_strong_reads_and_writes_and_changes_nothing() {
 }
 
 #[tokio::test]
-async fn eventual_read_behind_a_damaged_slot_ends_with_its_staleness() {
+async fn eventual_read_behind_a_corrupt_slot_fails_beyond_max_staleness() {
     let bucket = memory();
     let clock = Arc::new(ManualClock::new(Timestamp(1_700_000_000_000)));
     let world = World {
@@ -162,7 +162,7 @@ async fn eventual_read_behind_a_damaged_slot_ends_with_its_staleness() {
 }
 
 #[tokio::test]
-async fn slot_that_arrives_wrong_once_is_read_again() {
+async fn transiently_corrupt_read_is_retried() {
     let bucket = memory();
     behind(&bucket).await;
     for fault in [
@@ -241,7 +241,7 @@ async fn damaged_newest_manifest_without_its_copy_is_replaced_by_an_older_one_an
 }
 
 #[tokio::test]
-async fn copy_of_another_namespaces_manifest_is_passed_over() {
+async fn manifest_of_another_namespace_is_ignored() {
     let bucket = memory();
     let (manifests, expected) = manifests(&bucket).await;
     let other = engine_on(Arc::clone(&bucket), 8);
@@ -284,7 +284,7 @@ async fn copy_of_another_namespaces_manifest_is_passed_over() {
 }
 
 #[tokio::test]
-async fn manifests_that_are_all_damaged_are_an_error_that_names_the_newest() {
+async fn query_error_names_the_newest_manifest_when_all_are_corrupt() {
     let bucket = memory();
     let (manifests, _) = manifests(&bucket).await;
     for key in manifests.iter().chain(&keys(&bucket, "/head").await) {

@@ -46,7 +46,7 @@ fn batch(rows: Vec<Json>) -> WriteBatch {
 }
 
 #[tokio::test]
-async fn sum_over_all_documents_changes_with_writes_and_with_nothing_else() {
+async fn document_checksum_changes_only_when_documents_change() {
     for seed in 0..12_u64 {
         let bucket = memory();
         let engine = engine_on(Arc::clone(&bucket), seed + 1);

@@ -70,7 +70,7 @@ async fn served(engine: &Engine) -> usize {
 }
 
 #[tokio::test(start_paused = true)]
-async fn text_index_follows_settings_by_itself_and_is_there_for_others() {
+async fn text_index_is_rebuilt_on_a_settings_change_and_survives_a_reopen() {
     let bucket = memory();
     let (engine, _) = engine_at(&bucket, 1);
     write(

@@ -121,7 +121,7 @@ async fn everywhere(bucket: &Arc<dyn Bucket>, engine: &Engine, expected: &Conten
 }
 
 #[tokio::test]
-async fn bytes_come_back_and_are_no_filter_nor_order() {
+async fn bytes_round_trip_and_cannot_be_filtered_or_ordered() {
     let bucket = memory();
     let engine = engine_on(Arc::clone(&bucket), 1);
     let declared = schema(&[("b", "bytes")]);
@@ -179,7 +179,7 @@ fn sparse_schema(name: &str) -> SchemaSpec {
 }
 
 #[tokio::test]
-async fn sparse_vectors_come_back_sorted_and_rounded_and_are_no_filter_nor_order() {
+async fn sparse_vectors_are_stored_sorted_and_rounded_and_refuse_filter_and_order() {
     let bucket = memory();
     let engine = engine_on(Arc::clone(&bucket), 1);
     let message = refusal(
@@ -260,7 +260,7 @@ fn words(id: u64) -> Vec<(String, f32)> {
 }
 
 #[tokio::test]
-async fn sparse_vectors_rank_by_their_dot_product_wherever_they_lie() {
+async fn sparse_vectors_rank_by_dot_product_in_the_tail_and_in_segments() {
     let bucket = memory();
     let engine = engine_on(Arc::clone(&bucket), 1);
     let of_words = |ids: std::ops::Range<u64>| {
@@ -317,7 +317,7 @@ async fn sparse_vectors_rank_by_their_dot_product_wherever_they_lie() {
 }
 
 #[tokio::test]
-async fn dropped_attribute_is_gone_and_its_name_begins_anew() {
+async fn dropped_attribute_is_gone_and_its_name_can_be_reused() {
     let bucket = memory();
     let engine = engine_on(Arc::clone(&bucket), 1);
     let before = json!([{"id": 1, "a": 1, "b": "x"}, {"id": 2, "a": 2}]);
@@ -375,7 +375,7 @@ async fn dropped_attribute_is_gone_and_its_name_begins_anew() {
 }
 
 #[tokio::test]
-async fn drop_between_writes_of_one_group_parts_what_was_before_from_what_is_after() {
+async fn attribute_drop_among_concurrent_writes_erases_only_earlier_values() {
     let bucket = memory();
     let engine = engine_on(Arc::clone(&bucket), 1);
     write(&engine, rows(json!([{"id": 1, "a": 1}]))).await;

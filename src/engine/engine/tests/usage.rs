@@ -5,7 +5,7 @@ use super::*;
 use crate::telemetry::metrics::usage::render;
 
 #[tokio::test]
-async fn sizes_are_those_of_the_bucket_in_the_tail_after_a_flush_and_after_a_merge() {
+async fn usage_tracks_rows_and_segments_and_matches_stored_bytes_after_a_flush() {
     let bucket = memory();
     let engine = engine_on(Arc::clone(&bucket), 1);
     let counts = || {
@@ -49,7 +49,7 @@ async fn sizes_are_those_of_the_bucket_in_the_tail_after_a_flush_and_after_a_mer
 }
 
 #[tokio::test]
-async fn twenty_namespaces_are_named_and_recent_requests_outweigh_old_ones() {
+async fn metrics_name_the_twenty_busiest_namespaces_weighted_by_recency() {
     let clock = Arc::new(ManualClock::new(Timestamp(0)));
     let world = World {
         clock: clock.clone(),

@@ -123,7 +123,7 @@ async fn check(engine: &Engine, place: &str) {
 }
 
 #[tokio::test]
-async fn vectors_of_several_attributes_are_searched_by_each_wherever_they_lie() {
+async fn each_vector_attribute_is_searchable_in_the_tail_and_in_segments() {
     let bucket = memory();
     let engine = engine_on(Arc::clone(&bucket), 1);
     let write = async |ids: std::ops::Range<u64>| {
@@ -143,7 +143,7 @@ async fn vectors_of_several_attributes_are_searched_by_each_wherever_they_lie() 
 }
 
 #[tokio::test]
-async fn vectors_are_fixed_by_their_first_write_and_in_every_row() {
+async fn missing_malformed_and_newly_declared_vectors_are_refused() {
     let engine = engine_on(memory(), 1);
     engine
         .write(&name(), batch(0..3), None)
@@ -217,7 +217,7 @@ async fn vectors_are_fixed_by_their_first_write_and_in_every_row() {
 }
 
 #[tokio::test]
-async fn vectors_of_more_attributes_than_allowed_are_refused() {
+async fn too_many_vector_attributes_are_refused() {
     let engine = engine_on(memory(), 1);
     for (n_vectors, fits) in [(9, false), (8, true)] {
         let names: Vec<String> = (0..n_vectors).map(|at| format!("v{at}")).collect();
@@ -262,7 +262,7 @@ async fn vectors_are_rounded_where_stored_and_queries_are_not() {
 
 /// The products are inexact, so a different kernel or summation order changes the bits.
 #[tokio::test]
-async fn distance_of_a_row_is_one_number_whether_ranked_or_computed_wherever_it_lies() {
+async fn ranked_and_computed_distances_are_bit_identical_in_tail_and_segments() {
     const DIMS: u64 = 37;
     let vector = |id: u64| -> Vec<f32> {
         let component = |dim| ((id * 131 + dim * 71) % 997) as f32 / 499.0 - 1.0;

@@ -173,7 +173,7 @@ async fn patch_changes_what_it_names_and_keeps_the_rest() {
 }
 
 #[tokio::test]
-async fn patch_that_does_not_fit_is_refused_whole() {
+async fn invalid_patch_fails_the_whole_request() {
     for (place, engine) in libraries().await {
         let before = shown(&engine).await;
         let vectors = RawValue::Numbers {
@@ -208,7 +208,7 @@ async fn patch_that_does_not_fit_is_refused_whole() {
 }
 
 #[tokio::test]
-async fn patches_of_one_document_at_once_all_count() {
+async fn concurrent_patches_of_one_document_all_apply() {
     for (place, engine) in libraries().await {
         let names: Vec<String> = (0..20).map(|n| format!("a{n:02}")).collect();
         let writes = names.iter().map(|attribute| {
@@ -225,7 +225,7 @@ async fn patches_of_one_document_at_once_all_count() {
 }
 
 #[tokio::test]
-async fn conditions_of_patches_and_deletes_skip_what_is_missing_or_fails_them() {
+async fn conditional_patches_and_deletes_skip_missing_and_non_matching_documents() {
     for (place, engine) in libraries().await {
         let early = || Some(compare("year", CompareOp::Lt, 1_905).into());
         let mut changes = patch(
@@ -280,7 +280,7 @@ impl Template for NewerCondition {
 }
 
 #[tokio::test]
-async fn condition_that_refers_to_new_documents_compares_each_with_its_own() {
+async fn ref_new_condition_compares_each_document_with_its_own_new_values() {
     for (place, engine) in libraries().await {
         let newer = || {
             Some(Condition::Referring(Arc::new(NewerCondition(vec![
@@ -333,7 +333,7 @@ async fn condition_that_refers_to_new_documents_compares_each_with_its_own() {
 }
 
 #[tokio::test]
-async fn condition_on_an_attribute_that_came_in_the_same_group_looks_at_flushed_documents() {
+async fn condition_on_a_concurrently_added_attribute_sees_flushed_documents() {
     let (_, engine) = libraries().await.remove(1);
     let mut declares = patch(vec![document(1, &[("state", RawValue::Int(1))])]);
     declares.return_affected_ids = false;
@@ -349,7 +349,7 @@ async fn condition_on_an_attribute_that_came_in_the_same_group_looks_at_flushed_
 }
 
 #[tokio::test]
-async fn delete_by_filter_deletes_what_matches_and_tells_it_sorted() {
+async fn delete_by_filter_deletes_matches_and_returns_sorted_ids() {
     for (place, engine) in libraries().await {
         let outcome = write(
             &engine,
@@ -377,7 +377,7 @@ async fn delete_by_filter_deletes_what_matches_and_tells_it_sorted() {
 }
 
 #[tokio::test]
-async fn patch_by_filter_patches_whole_documents_and_may_bring_an_attribute() {
+async fn patch_by_filter_keeps_other_attributes_and_can_add_one() {
     for (place, engine) in libraries().await {
         let changes = patch_where(
             compare("year", CompareOp::Lt, 1_903),

@@ -56,7 +56,7 @@ async fn state(engine: &Engine) -> Arc<State> {
 }
 
 #[tokio::test]
-async fn log_whose_past_was_changed_is_refused_and_names_where_that_shows() {
+async fn tampered_slot_breaks_the_hash_chain_at_the_next_slot() {
     let bucket = memory();
     let engine = engine_on(Arc::clone(&bucket), 1);
     let mut keys = Vec::new();
@@ -108,7 +108,7 @@ async fn log_whose_past_was_changed_is_refused_and_names_where_that_shows() {
 }
 
 #[tokio::test]
-async fn logs_of_format_level_2_are_chained_by_the_first_server_that_writes_the_next() {
+async fn hash_chain_starts_at_format_level_3_and_older_writers_continue_it() {
     let bucket = memory();
     let server = |seed, format_level| {
         let options = EngineOptions {

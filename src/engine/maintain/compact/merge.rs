@@ -224,7 +224,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn wait_makes_up_for_what_was_moved_faster_than_the_rate() {
+    fn throttle_waits_long_enough_to_keep_the_byte_rate() {
         for (moved, rate, elapsed_ms, expected) in [
             (1_000, 0, 0, 0),
             (1_000, 1_000, 0, 1_000),

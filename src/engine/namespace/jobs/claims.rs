@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn patience_doubles_until_a_flush_comes_through() {
+    fn claim_timeout_doubles_with_each_revocation_until_a_flush_succeeds() {
         let mut claims = Claims::default();
         let of = |claims: &Claims, flushed: u64| claims.patience_ms(5_000, flushed);
         assert_eq!(of(&claims, 0), 5_000);

@@ -179,7 +179,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn object_is_marked_once_and_again_when_its_time_has_come() {
+    fn object_is_marked_again_only_after_the_repeat_or_retry_interval() {
         let quarantine = Quarantine::default();
         assert_eq!(quarantine.begin("a", 0), Some(true));
         assert_eq!(quarantine.begin("a", AGAIN_MS - 1), None);

@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn segment_under_the_floor_is_searched_more_widely_until_it_is_not() {
+    fn segment_below_the_recall_floor_gets_a_lower_target_miss_rate() {
         let floor = RecallFloor::default();
         let (good, bad) = ((1, AttrId(1)), (2, AttrId(1)));
         for _ in 0..19 {

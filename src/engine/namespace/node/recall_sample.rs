@@ -56,7 +56,7 @@ mod tests {
     }
 
     #[test]
-    fn searches_of_much_are_measured_seldom() {
+    fn large_searches_are_sampled_less_often() {
         let sample = Arc::new(RecallSample::default());
         let n_bytes = 5 * SAMPLED_ONE_IN * READ_A_SEARCH;
         let measured = (0..20 * SAMPLED_ONE_IN).filter(|_| sample.permit(n_bytes).is_some());

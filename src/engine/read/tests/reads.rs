@@ -3,7 +3,7 @@
 use super::*;
 
 #[tokio::test]
-async fn query_again_asks_the_store_nothing() {
+async fn repeated_query_sends_no_store_requests() {
     let world = World::new(&mut Seed(7)).await;
     let spread = world.spread();
     let mut query = world.nearest(10);
@@ -18,7 +18,7 @@ async fn query_again_asks_the_store_nothing() {
 }
 
 #[tokio::test]
-async fn query_whose_filter_no_segment_can_match_asks_the_store_nothing() {
+async fn query_that_prunes_every_segment_sends_no_store_requests() {
     let world = World::new(&mut Seed(8)).await;
     let mut query = world.nearest(10);
     query.filter = Some(world.filtered(&Filter::Compare {
@@ -32,7 +32,7 @@ async fn query_whose_filter_no_segment_can_match_asks_the_store_nothing() {
 }
 
 #[tokio::test]
-async fn first_by_an_attribute_reads_indexes_and_the_rows_of_the_answer() {
+async fn top_k_by_attribute_reads_only_footers_indexes_and_candidate_rows() {
     let world = World::new(&mut Seed(13)).await;
     let spread = world.spread();
     let mut query = world.nearest(3);
@@ -49,7 +49,7 @@ async fn first_by_an_attribute_reads_indexes_and_the_rows_of_the_answer() {
 }
 
 #[tokio::test]
-async fn page_of_ids_reads_the_block_that_it_begins_in_and_its_rows() {
+async fn page_after_an_id_reads_a_footer_an_id_block_and_a_row_page_per_segment() {
     let world = World::new(&mut Seed(9)).await;
     let spread = world.spread();
     let mut query = world.nearest(3);
@@ -70,7 +70,7 @@ async fn page_of_ids_reads_the_block_that_it_begins_in_and_its_rows() {
 }
 
 #[tokio::test]
-async fn first_by_id_reads_no_more_ids_than_it_needs() {
+async fn top_k_by_id_reads_a_footer_and_one_page_of_ids_per_segment() {
     let world = World::new(&mut Seed(9)).await;
     let mut query = world.nearest(3);
     query.rank = by_keys(Vec::new());

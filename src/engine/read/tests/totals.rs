@@ -124,7 +124,7 @@ async fn totals_of(source: &Source, asked: &Aggregate) -> SubqueryResult {
 }
 
 #[tokio::test]
-async fn totals_of_any_groups_are_those_of_a_plain_loop_wherever_documents_lie() {
+async fn aggregates_match_a_naive_loop_in_tail_and_segments_under_every_plan() {
     let kinds: [&[(&str, bool)]; 6] = [
         &[],
         &[("int", false)],
@@ -169,7 +169,7 @@ async fn totals_of_any_groups_are_those_of_a_plain_loop_wherever_documents_lie()
 }
 
 #[tokio::test]
-async fn count_of_everything_asks_the_store_nothing() {
+async fn unfiltered_count_sends_no_store_requests() {
     let world = World::new(&mut Seed(3)).await;
     let mut asked = aggregate(&[], 10_000, None);
     asked.folds.truncate(1);
@@ -180,7 +180,7 @@ async fn count_of_everything_asks_the_store_nothing() {
 }
 
 #[tokio::test]
-async fn numbers_of_an_indexed_filter_read_indexes_alone_and_again_nothing() {
+async fn aggregate_with_an_indexed_filter_reads_only_indexes_and_caches_them() {
     for (groups, filter) in [
         (&[][..], ints_from(1)),
         (&[("text", false)], ints_from(1)),

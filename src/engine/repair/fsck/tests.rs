@@ -12,7 +12,7 @@ use crate::store::object::ObjectBucket;
 use crate::types::Timestamp;
 
 #[tokio::test]
-async fn bitmap_that_is_as_it_was_written_and_not_of_its_segment_is_damaged() {
+async fn intact_deletion_bitmap_that_mismatches_its_segment_is_reported_corrupt() {
     let bucket: Arc<dyn Bucket> = Arc::new(ObjectBucket::memory());
     let object = Bytes::from(deletions::seal(&deletions::encode(
         &[1, 5].into_iter().collect(),

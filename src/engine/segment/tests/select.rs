@@ -39,7 +39,7 @@ fn filters() -> Vec<BoundFilter> {
 }
 
 #[tokio::test]
-async fn selection_of_any_filter_is_that_of_the_rows() {
+async fn index_selection_matches_filter_evaluation_on_rows() {
     let setup = Setup::new().await;
     let reader = setup.reader();
     let ids = [0, 1, 2, 5_000, 5_001, 2 * N_ROWS - 2, 2 * N_ROWS, u64::MAX];
@@ -70,7 +70,7 @@ async fn selection_of_any_filter_is_that_of_the_rows() {
 }
 
 #[tokio::test]
-async fn filter_of_many_ranges_of_ids_is_left_to_rows() {
+async fn filter_with_many_id_ranges_falls_back_to_row_evaluation() {
     let setup = Setup::new().await;
     let below = (0..17).map(|id| compare(Target::Id, Comparison::Lt, Value::Uint(id)));
     let any = BoundFilter::Or(below.collect());
@@ -84,7 +84,7 @@ async fn filter_of_many_ranges_of_ids_is_left_to_rows() {
 }
 
 #[tokio::test]
-async fn selection_of_a_filter_seen_before_reads_nothing() {
+async fn repeated_filter_reuses_its_cached_selection() {
     let setup = Setup::new().await;
     let reader = setup.reader();
     let [a, b, ..] = &filters()[..] else {

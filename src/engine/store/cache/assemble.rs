@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn wanted_blocks_of_senseless_ranges_or_checksums_are_refused() {
+    fn invalid_range_or_checksum_count_is_reported_as_corruption() {
         #[allow(clippy::reversed_empty_ranges, reason = "it is what is refused")]
         for range in [0..11, 11..11, 5..4, 0..u64::MAX] {
             let error = wanted_blocks(&file(10), &[range]).expect_err("refused");
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn wanted_blocks_above_the_bound_are_too_large() {
+    fn read_that_touches_too_many_blocks_is_too_large() {
         let file = file(CACHE_READ_BYTES_MAX * 2);
         let whole = 0..CACHE_READ_BYTES_MAX;
         assert!(wanted_blocks(&file, std::slice::from_ref(&whole)).is_ok());
@@ -180,7 +180,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn cut_any_ranges_gives_the_bytes_of_the_file(
+        fn ranges_assembled_from_blocks_match_the_file(
             bytes in 1_u64..400_000,
             cuts in proptest::collection::vec((0.0_f64..=1.0, 0.0_f64..=1.0), 0..12),
         ) {

@@ -66,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn ranges_within_the_gap_travel_together_and_others_do_not() {
+    fn ranges_are_coalesced_only_within_the_gap_and_size_limits() {
         assert!(coalesce(&[], SMALL).is_empty());
         assert_eq!(coalesce(&bytes(&[3, 4, 5]), SMALL), [0..3]);
         assert_eq!(coalesce(&bytes(&[0, 3]), SMALL), [0..2]);
@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn bounds_of_the_cache_are_two_and_128_blocks() {
+    fn cache_coalesces_gaps_of_2_blocks_into_requests_of_up_to_128() {
         let block = limits::FILE_BLOCK_BYTES;
         let limits = RequestLimits::CACHE;
         assert_eq!(
@@ -92,7 +92,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn coalesce_any_ranges_keeps_every_bound(
+        fn coalescing_covers_all_ranges_within_limits_without_needless_splits(
             steps in proptest::collection::vec((0_u64..6, 1_u64..9), 0..200),
             gap_bytes in 0_u64..6,
             request_bytes in 8_u64..40,

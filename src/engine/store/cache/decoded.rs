@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn insert_of_a_value_above_the_bound_keeps_it_alone_until_the_next() {
+    fn oversized_value_evicts_all_others_and_stays_until_the_next_insert() {
         let decoded = ValueCache::new(30);
         decoded.insert(&path(0), Arc::new(0_u32), 10);
         decoded.insert(&path(1), Arc::new(1_u32), 100);
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn shortcut_needs_no_path_counts_as_a_use_and_ends_with_its_value() {
+    fn shortcut_skips_the_path_lookup_refreshes_lru_and_expires_with_its_value() {
         let (decoded, shortcuts) = (ValueCache::new(20), Shortcuts::default());
         let get = || {
             decoded

@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn insert_beyond_capacity_keeps_the_bound_and_what_was_read_again() {
+    fn eviction_respects_capacity_and_keeps_a_hot_block() {
         let capacity_bytes = 1 << 20;
         let tier = MemoryTier::new(capacity_bytes, 0);
         tier.insert(key(0), block(0));
@@ -134,7 +134,7 @@ mod tests {
 
     /// Block n is read 1/n as often as the first, like terms, pages and tenants.
     #[test]
-    fn zipf_reads_of_three_times_the_capacity_hit_four_times_of_five() {
+    fn zipf_reads_over_three_times_the_capacity_hit_above_80_percent() {
         let tier = MemoryTier::new(32 << 20, 0);
         let bytes = Bytes::from_static(&[0; 64 << 10]);
         let count = 3 * 512_u32;
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn room_left_to_something_else_is_taken_and_given_back() {
+    fn leave_room_shrinks_the_tier_until_the_room_is_released() {
         let tier = MemoryTier::new(1 << 20, 512 << 10);
         let fill = || (0..40).for_each(|n| tier.insert(key(n), block(1)));
         fill();

@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn scan_beyond_its_share_passes_by_and_reads_of_rows_stay() {
+    fn oversized_scan_bypasses_the_cache() {
         let scan = Purpose::Scan(ScanShare::new(10));
         assert_eq!(scan.admission(6), Admission::Keep);
         assert_eq!(scan.clone().admission(4), Admission::Keep);
@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn share_of_each_file_is_at_least_the_file_where_all_fit() {
+    fn scan_share_is_split_among_files_in_proportion_to_size() {
         for (bytes, files) in [(10, [3, 7]), (11, [1, 10]), (u64::MAX, [1 << 40, 1 << 50])] {
             let all = files.iter().sum();
             for file in files {

@@ -108,7 +108,7 @@ fn file(path: &str, content: &Bytes) -> CachedFile {
 }
 
 #[tokio::test]
-async fn read_of_cold_ranges_asks_once_per_run_and_then_never_again() {
+async fn adjacent_cold_blocks_are_fetched_together_and_then_cached() {
     let setup = Setup::new().await;
     let ranges = [
         BYTES - 10..BYTES,
@@ -140,7 +140,7 @@ async fn read_of_cold_ranges_asks_once_per_run_and_then_never_again() {
 }
 
 #[tokio::test]
-async fn read_across_a_small_gap_asks_once_and_keeps_only_what_was_wanted() {
+async fn read_across_a_small_gap_sends_one_request_and_does_not_cache_the_gap() {
     let setup = Setup::new().await;
     let ends = [0..1, 3 * BLOCK..3 * BLOCK + 1];
     let read = setup.cache.read(&setup.file, &ends, Admission::Keep).await;
@@ -151,7 +151,7 @@ async fn read_across_a_small_gap_asks_once_and_keeps_only_what_was_wanted() {
 }
 
 #[tokio::test]
-async fn concurrent_readers_of_one_block_ask_once() {
+async fn concurrent_readers_of_one_block_share_one_request() {
     let setup = Arc::new(Setup::new().await);
     let pause = setup.faulty.pause(Point::BeforeGet, "a.idx");
     let mut readers = tokio::task::JoinSet::new();
@@ -170,7 +170,7 @@ async fn concurrent_readers_of_one_block_ask_once() {
 }
 
 #[tokio::test]
-async fn reader_dropped_while_it_leads_leaves_the_request_to_the_others() {
+async fn shared_fetch_continues_when_its_first_reader_is_cancelled() {
     let setup = Setup::new().await;
     let pause = setup.faulty.pause(Point::BeforeGet, "a.idx");
     let mut leader = Box::pin(setup.read(0..2 * BLOCK));
@@ -191,7 +191,7 @@ async fn reader_dropped_while_it_leads_leaves_the_request_to_the_others() {
 }
 
 #[tokio::test]
-async fn last_reader_dropped_ends_the_request_and_gives_everything_back() {
+async fn cancelling_the_last_reader_aborts_the_fetch_and_frees_its_memory() {
     let setup = Setup::new().await;
     let free_bytes = setup.cache.0.in_flight.free_bytes();
     let pause = setup.faulty.pause(Point::BeforeGet, "a.idx");
@@ -212,7 +212,7 @@ async fn last_reader_dropped_ends_the_request_and_gives_everything_back() {
 }
 
 #[tokio::test]
-async fn error_of_a_request_reaches_all_who_wait_and_nobody_later() {
+async fn fetch_error_reaches_all_waiters_and_is_not_cached() {
     let setup = Setup::new().await;
     setup.faulty.script_reads([(1, ReadFault::Lose)]);
     let pause = setup.faulty.pause(Point::BeforeGet, "a.idx");
@@ -230,7 +230,7 @@ async fn error_of_a_request_reaches_all_who_wait_and_nobody_later() {
 }
 
 #[tokio::test]
-async fn missing_object_is_told_as_such_under_its_own_name_only() {
+async fn missing_object_does_not_fail_a_read_of_the_same_content_at_another_path() {
     let setup = Setup::new().await;
     let gone = CachedFile {
         path: "seg/gone.idx".into(),
@@ -252,7 +252,7 @@ async fn missing_object_is_told_as_such_under_its_own_name_only() {
 }
 
 #[tokio::test]
-async fn body_that_is_wrong_once_is_fetched_once_more() {
+async fn corrupt_or_truncated_response_is_refetched_once() {
     for fault in [
         ReadFault::Flip(BLOCK as usize + 3),
         ReadFault::Truncate(0),
@@ -270,7 +270,7 @@ async fn body_that_is_wrong_once_is_fetched_once_more() {
 }
 
 #[tokio::test]
-async fn block_that_is_wrong_twice_is_corrupt_and_not_kept() {
+async fn block_that_fails_its_checksum_twice_is_corrupt_and_not_cached() {
     let setup = Setup::new().await;
     // Only the bad block is refetched, so it starts the second body.
     let flips = [
@@ -305,7 +305,7 @@ async fn block_that_is_wrong_twice_is_corrupt_and_not_kept() {
 }
 
 #[tokio::test]
-async fn object_that_is_too_short_is_corrupt_and_says_so() {
+async fn truncated_object_is_corrupt_and_the_error_gives_both_lengths() {
     let setup = Setup::new().await;
     let short = setup.slice(0..BYTES - 1);
     setup
@@ -322,7 +322,7 @@ async fn object_that_is_too_short_is_corrupt_and_says_so() {
 }
 
 #[tokio::test]
-async fn read_that_passes_by_keeps_nothing_unless_another_wants_it_kept() {
+async fn bypassing_read_caches_nothing_unless_a_caching_read_joins_it() {
     let setup = Setup::new().await;
     let whole = [0..BYTES];
     let pass_by = || setup.cache.read(&setup.file, &whole, Admission::Bypass);
@@ -343,7 +343,7 @@ async fn read_that_passes_by_keeps_nothing_unless_another_wants_it_kept() {
 }
 
 #[tokio::test]
-async fn capacity_is_kept_whatever_is_read() {
+async fn cache_stays_within_capacity_and_reports_its_usage() {
     // Three quarters are for blocks.
     let limits = CacheLimits::of_total(8 * BLOCK);
     let setup = Setup::with(limits, FaultRates::default(), 0).await;
@@ -383,7 +383,7 @@ async fn scan_within_its_share_costs_nothing_the_second_time() {
 }
 
 #[tokio::test]
-async fn scan_beyond_its_share_keeps_its_first_part_and_pushes_nothing_out() {
+async fn oversized_scan_caches_only_its_share_and_evicts_nothing() {
     let capacity_bytes = 16 * (BLOCK + 512);
     let limits = CacheLimits {
         capacity_bytes,
@@ -420,7 +420,7 @@ async fn scan_beyond_its_share_keeps_its_first_part_and_pushes_nothing_out() {
 }
 
 #[tokio::test]
-async fn request_is_counted_for_the_reader_that_began_it_whoever_drives_it() {
+async fn shared_fetch_is_counted_for_the_reader_that_started_it() {
     let setup = Setup::new().await;
     let pause = setup.faulty.pause(Point::BeforeGet, "a.idx");
     let (began, joined) = (RequestCounter::default(), RequestCounter::default());
@@ -437,7 +437,7 @@ async fn request_is_counted_for_the_reader_that_began_it_whoever_drives_it() {
 }
 
 #[tokio::test]
-async fn requests_beyond_the_turns_wait_and_then_end() {
+async fn fetches_over_the_concurrency_limit_queue_and_complete() {
     let limits = CacheLimits {
         in_flight_gets: 1,
         ..CacheLimits::of_total(64 << 20)
@@ -455,7 +455,7 @@ async fn requests_beyond_the_turns_wait_and_then_end() {
 }
 
 #[tokio::test]
-async fn requests_beyond_the_memory_wait_and_then_end() {
+async fn fetches_over_the_memory_budget_queue_and_complete() {
     let setup = Setup::new().await;
     let large = content(24 << 20);
     let stored = setup.counting.put("seg/b.idx", large.clone()).await;
@@ -482,7 +482,7 @@ async fn requests_beyond_the_memory_wait_and_then_end() {
 }
 
 #[tokio::test]
-async fn request_without_a_turn_in_time_is_unavailable() {
+async fn fetch_that_times_out_in_the_queue_is_unavailable() {
     let limits = CacheLimits {
         in_flight_gets: 1,
         wait_ms: 1,
@@ -528,7 +528,7 @@ async fn shaky_reads(seed: u64, ranges: &[(u64, u64)]) -> (Vec<Result<Bytes, Cod
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
     #[test]
-    fn reads_over_a_failing_store_are_right_or_errors_and_the_same_again(
+    fn reads_under_store_faults_are_deterministic_and_never_return_wrong_bytes(
         seed in any::<u64>(),
         ranges in proptest::collection::vec((0..BYTES, 0..4 * BLOCK), 1..16),
     ) {
@@ -546,7 +546,7 @@ proptest! {
 }
 
 #[tokio::test]
-async fn pieces_that_lie_in_more_blocks_than_one_read_may_touch_are_read() {
+async fn checksummed_read_may_span_more_blocks_than_the_read_limit() {
     const N_BLOCKS: u64 = limits::CACHE_READ_BYTES_MAX / BLOCK + 100;
     // Never written and barely read, so it takes no physical memory.
     let content = Bytes::from(vec![0; (N_BLOCKS * BLOCK) as usize]);

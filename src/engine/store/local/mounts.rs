@@ -37,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn directory_has_the_type_of_the_innermost_and_latest_mount_above_it() {
+    fn network_file_system_is_detected_from_the_innermost_latest_mount() {
         let mounts = "overlay / fuse.fuse-overlayfs rw 0 0\n\
                       auto /mnt/share autofs rw 0 0\n\
                       filer:/export /mnt/share nfs4 rw,lookupcache=all 0 0\n\

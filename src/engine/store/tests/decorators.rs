@@ -40,7 +40,7 @@ const LOSING: FaultRates = FaultRates {
 };
 
 #[tokio::test]
-async fn retry_of_idempotent_operations_ends_at_the_budget() {
+async fn idempotent_operations_are_retried_up_to_the_attempt_limit() {
     let (counting, retrying) = failing(LOSING, IMPATIENT);
     assert!(retrying.get("k").await.is_err());
     assert!(retrying.get_range("k", 0..1).await.is_err());
@@ -61,7 +61,7 @@ async fn retry_of_idempotent_operations_ends_at_the_budget() {
 }
 
 #[tokio::test]
-async fn retries_of_a_store_that_is_down_run_out_and_successes_earn_new_ones() {
+async fn retry_budget_drains_in_an_outage_and_successes_refill_it() {
     let (counting, retrying) = failing(LOSING, IMPATIENT);
     for _ in 0..1_000 {
         assert!(retrying.get("k").await.is_err());

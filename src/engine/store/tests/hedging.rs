@@ -99,7 +99,7 @@ async fn read(slow_every: u64, n_reads: u64, bytes: u64) -> (Vec<u64>, u64) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn read_that_takes_unusually_long_is_asked_for_again() {
+async fn unusually_slow_read_is_hedged() {
     // One in 60 is slow, which is within the hedge budget.
     let (times, n_requests) = read(60, 1_000, 7).await;
     let (learning, known) = times.split_at(128);
@@ -115,7 +115,7 @@ async fn read_that_takes_unusually_long_is_asked_for_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn reads_of_a_store_that_is_often_slow_are_not_doubled() {
+async fn hedging_stays_within_its_budget_on_an_often_slow_store() {
     // One in 25 is slow: too few to raise the 95th percentile, too many for the hedge budget.
     let (times, n_requests) = read(25, 2_000, 7).await;
     assert!(times.iter().filter(|time| **time == 1_000).count() > 20);
@@ -124,7 +124,7 @@ async fn reads_of_a_store_that_is_often_slow_are_not_doubled() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn large_read_is_asked_for_once() {
+async fn large_read_is_not_hedged() {
     let (times, n_requests) = read(60, 600, 2 << 20).await;
     assert_eq!(n_requests, 600);
     assert_eq!(times.iter().filter(|time| **time == 1_000).count(), 10);

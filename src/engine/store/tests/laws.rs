@@ -23,19 +23,19 @@ async fn assert_conforms(bucket: &dyn Bucket) {
 }
 
 #[tokio::test]
-async fn laws_on_memory_hold() {
+async fn memory_store_passes_the_conformance_check() {
     assert_conforms(memory().as_ref()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn laws_on_local_hold() {
+async fn local_store_passes_the_conformance_check() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let bucket = LocalBucket::open(dir.path()).await.expect("it opens");
     assert_conforms(&bucket).await;
 }
 
 #[tokio::test]
-async fn laws_on_each_decorator_hold() {
+async fn every_decorator_passes_the_conformance_check() {
     let clock = Arc::new(TickingClock::default());
     let entropy = Arc::new(CounterEntropy::default());
     let metrics = StoreMetrics::register(&Registry::new()).expect("a new registry");
@@ -150,7 +150,7 @@ impl Bucket for BrokenBucket {
 }
 
 #[tokio::test]
-async fn laws_on_broken_bucket_name_the_broken_law() {
+async fn conformance_check_names_the_defect_of_a_broken_store() {
     let cases = [
         (Defect::CheckThenWrite, "create_race"),
         (Defect::CreateOverwrites, "create_twice"),
@@ -173,7 +173,7 @@ async fn laws_on_broken_bucket_name_the_broken_law() {
 }
 
 #[tokio::test]
-async fn laws_are_checked_again_where_an_answer_was_lost() {
+async fn conformance_check_tolerates_a_lost_create_or_response() {
     for nth in [0, 2, 100, 200, 230] {
         for fault in [CreateFault::Lose, CreateFault::LoseAnswer] {
             let bucket = FaultLayer::scripted(memory(), [(nth, fault)]);
@@ -184,7 +184,7 @@ async fn laws_are_checked_again_where_an_answer_was_lost() {
 }
 
 #[tokio::test]
-async fn laws_hold_where_every_restart_would_lose_the_same_create() {
+async fn conformance_check_tolerates_periodically_lost_creates() {
     // The first check makes three creates, of which the store rejects the last two.
     for nth in [1, 2] {
         for fault in [CreateFault::Lose, CreateFault::LoseAnswer] {
@@ -195,7 +195,7 @@ async fn laws_hold_where_every_restart_would_lose_the_same_create() {
 }
 
 #[tokio::test]
-async fn laws_under_network_faults_never_see_two_winners() {
+async fn conformance_check_reports_no_double_winner_under_network_faults() {
     for seed in 0..20 {
         let bucket = FaultLayer::new(memory(), FaultRates::network(), seed);
         let verdict = conformance::check(&bucket, &CounterEntropy::default()).await;
@@ -210,7 +210,7 @@ async fn laws_under_network_faults_never_see_two_winners() {
 }
 
 #[tokio::test]
-async fn laws_let_a_directory_ignore_case_and_no_server() {
+async fn conformance_check_allows_case_insensitive_keys_only_in_a_local_store() {
     assert_conforms(&CaseInsensitiveBucket::new(StoreKind::Local)).await;
     let verdict = conformance::check(
         &CaseInsensitiveBucket::new(StoreKind::Http),

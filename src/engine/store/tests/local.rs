@@ -41,7 +41,7 @@ async fn local_create_leaves_no_temporary_file() {
 }
 
 #[tokio::test]
-async fn local_temp_left_by_a_crash_is_not_listed_nor_reached() {
+async fn local_temp_file_left_by_a_crash_is_neither_listed_nor_readable() {
     let (dir, bucket) = open().await;
     create(&bucket, "a/k", "one").await;
     fs::write(root(&dir).join("a/~tmp-0-0"), "half").expect("it writes");
@@ -70,7 +70,7 @@ async fn local_key_outside_of_the_bucket_is_refused_by_every_operation() {
 }
 
 #[tokio::test]
-async fn local_create_below_a_file_is_determinate_with_the_reason() {
+async fn local_create_below_a_file_fails_definitely_with_the_reason() {
     let (_dir, bucket) = open().await;
     create(&bucket, "a", "file").await;
     let error = bucket.create("a/k", text("x")).await;
@@ -83,7 +83,7 @@ async fn local_create_below_a_file_is_determinate_with_the_reason() {
 }
 
 #[tokio::test]
-async fn local_name_too_long_is_determinate() {
+async fn local_create_with_an_overlong_name_fails_definitely() {
     let (_dir, bucket) = open().await;
     let key = "n".repeat(300);
     let error = bucket.create(&key, text("x")).await;
@@ -118,7 +118,7 @@ async fn local_tree_removed_by_hand_is_made_again() {
 }
 
 #[tokio::test]
-async fn local_second_process_sees_the_first_ones_objects() {
+async fn local_buckets_on_one_directory_share_their_objects() {
     let (dir, first) = open().await;
     let second = LocalBucket::open(root(&dir)).await.expect("it opens");
     create(&first, "ns/a/wal/0", "first").await;
@@ -129,7 +129,7 @@ async fn local_second_process_sees_the_first_ones_objects() {
 
 #[cfg(unix)]
 #[tokio::test]
-async fn local_list_with_prefix_does_not_open_other_directories() {
+async fn local_list_filters_by_prefix_and_skips_symlinked_directories() {
     let (dir, bucket) = open().await;
     create(&bucket, "ns/a/k", "1").await;
     create(&bucket, "ns/b/k", "2").await;
@@ -226,7 +226,7 @@ async fn local_sweep_removes_only_unfinished_files_older_than_an_hour() {
 }
 
 #[tokio::test]
-async fn local_create_whose_unfinished_file_is_swept_changes_nothing() {
+async fn local_swept_temp_file_cannot_be_linked_into_place() {
     let (dir, bucket) = open().await;
     create(&bucket, "a/k", "one").await;
     let temp = root(&dir).join("a/~tmp-x-0");
@@ -240,13 +240,13 @@ async fn local_create_whose_unfinished_file_is_swept_changes_nothing() {
 }
 
 #[tokio::test]
-async fn open_sweep_of_a_store_without_files_does_nothing() {
+async fn sweep_of_a_memory_store_does_nothing() {
     let swept = super::super::open::sweep("memory://").await;
     assert_eq!(swept.expect("nothing to do"), None);
 }
 
 #[tokio::test]
-async fn local_folders_whose_names_are_used_once_go_when_they_are_empty() {
+async fn local_delete_removes_empty_segment_and_log_block_folders() {
     let (dir, bucket) = open().await;
     let keys = [
         "ns/n/seg/7/a",
@@ -272,7 +272,7 @@ async fn local_folders_whose_names_are_used_once_go_when_they_are_empty() {
 }
 
 #[tokio::test]
-async fn local_check_of_the_laws_leaves_no_folders() {
+async fn local_conformance_check_leaves_no_folders() {
     let (dir, bucket) = open().await;
     let verdict = conformance::check(&bucket, &CounterEntropy::default()).await;
     assert_eq!(verdict, Ok(()));

@@ -119,7 +119,7 @@ async fn s3(endpoint: String) -> Arc<dyn Bucket> {
 }
 
 #[tokio::test]
-async fn get_where_nobody_listens_tells_the_cause() {
+async fn get_error_reports_a_refused_connection() {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = listener.local_addr().expect("it is bound");
     drop(listener);
@@ -129,7 +129,7 @@ async fn get_where_nobody_listens_tells_the_cause() {
 }
 
 #[tokio::test]
-async fn create_over_http_tells_the_four_outcomes_apart() {
+async fn http_create_maps_responses_to_created_exists_refused_or_unknown() {
     let head =
         "Date: Sun, 06 Nov 1994 08:49:37 GMT\r\nConnection: close\r\nContent-Length: 0\r\n\r\n";
     let cases = [
@@ -170,7 +170,7 @@ async fn create_over_http_tells_the_four_outcomes_apart() {
 }
 
 #[tokio::test]
-async fn create_without_a_connection_certainly_did_not_happen() {
+async fn create_fails_definitely_if_the_connection_is_refused() {
     let unused = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = unused.local_addr().expect("it is bound");
     drop(unused);
@@ -191,7 +191,7 @@ async fn put_over_http_is_repeated_after_a_503() {
 }
 
 #[tokio::test]
-async fn get_over_http_tells_the_date_of_a_missing_object_too() {
+async fn http_get_of_a_missing_object_returns_the_store_date() {
     let dated =
         "Date: Sun, 06 Nov 1994 08:49:37 GMT\r\nConnection: close\r\nContent-Length: 0\r\n\r\n";
     let plain = "Connection: close\r\nContent-Length: 0\r\n\r\n";
@@ -225,7 +225,7 @@ async fn failing(status: u16, headers: &str, page: &str) -> Arc<dyn Bucket> {
 }
 
 #[tokio::test]
-async fn error_code_decides_between_missing_refused_and_unclear() {
+async fn s3_error_code_distinguishes_missing_permanent_and_transient_failures() {
     for (status, page, is_transient) in [
         (404, "<Error><Code>NoSuchKey</Code></Error>", None),
         (404, "<Error><Code>NoSuchBucket</Code></Error>", Some(false)),
@@ -290,7 +290,7 @@ async fn retry_after_is_read_as_seconds_or_as_a_date() {
 }
 
 #[tokio::test]
-async fn range_that_starts_at_the_end_is_empty_however_the_store_says_so() {
+async fn range_at_the_end_of_an_object_is_empty_on_both_416_and_206() {
     for (status, headers) in [(416, ""), (206, "Content-Range: bytes 10-9/10\r\n")] {
         let found = failing(status, headers, "")
             .await
@@ -305,7 +305,7 @@ async fn range_that_starts_at_the_end_is_empty_however_the_store_says_so() {
 }
 
 #[tokio::test]
-async fn listing_on_azure_has_the_key_that_equals_its_prefix_and_no_neighbour() {
+async fn azure_listing_returns_exactly_the_keys_with_the_prefix() {
     let blobs = ["a/j", "a/k", "a/kk"].map(|name| format!(
         "<Blob><Name>{name}</Name><Properties><Last-Modified>Sun, 06 Nov 1994 08:49:37 GMT</Last-Modified>\
          <Content-Length>1</Content-Length><Content-Type>text/plain</Content-Type></Properties></Blob>"

@@ -19,7 +19,7 @@ fn with(variables: &[(&str, &str)], options: StoreOptions) -> StoreOptions {
 }
 
 #[test]
-fn endpoint_of_the_settings_wins_over_every_variable_and_shows_no_secret() {
+fn configured_endpoint_overrides_variables_and_secrets_are_redacted() {
     for (url, variable) in [
         ("s3://b", "AWS_ENDPOINT_URL_S3"),
         ("s3://b", "AWS_ENDPOINT_URL"),
@@ -142,7 +142,7 @@ impl CredentialProvider for Mock {
 }
 
 #[tokio::test]
-async fn instance_metadata_is_asked_only_where_allowed_and_the_error_names_the_way_out() {
+async fn instance_metadata_is_queried_only_if_enabled_and_the_error_names_the_setting() {
     provide_tls();
     let fetch = async |instance_metadata, header| {
         fetch_credentials(

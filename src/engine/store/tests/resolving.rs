@@ -4,7 +4,7 @@ use super::{body, create, memory, text};
 use crate::error::ErrorKind;
 
 #[tokio::test]
-async fn create_once_under_each_fault_is_ours() {
+async fn create_once_recognises_its_own_object_under_each_fault() {
     for fault in [
         CreateFault::None,
         CreateFault::Lose,
@@ -22,7 +22,7 @@ async fn create_once_under_each_fault_is_ours() {
 }
 
 #[tokio::test]
-async fn create_once_after_another_gives_the_others_bytes() {
+async fn create_once_on_an_existing_key_returns_the_existing_bytes() {
     for fault in [CreateFault::None, CreateFault::Lose, CreateFault::Duplicate] {
         let inner = memory();
         create(inner.as_ref(), "k", "theirs").await;
@@ -43,7 +43,7 @@ async fn create_once_refused_at_first_is_unavailable() {
 }
 
 #[tokio::test]
-async fn create_once_refused_after_doubt_is_outcome_unknown() {
+async fn create_once_refused_after_a_lost_attempt_is_outcome_unknown() {
     let script = [(1, CreateFault::Lose), (2, CreateFault::Refuse)];
     let bucket = FaultLayer::scripted(memory(), script);
     let error = create_once(&bucket, "k", text("ours")).await;
@@ -62,7 +62,7 @@ async fn create_once_never_answered_gives_up_after_bounded_tries() {
 }
 
 #[tokio::test]
-async fn create_once_by_many_under_faults_has_one_owner() {
+async fn two_create_once_calls_under_faults_have_at_most_one_owner() {
     for seed in 0..50 {
         let inner = memory();
         let bucket = FaultLayer::new(inner.clone(), FaultRates::network(), seed);

@@ -160,7 +160,7 @@ fn datetime_text_is_read_as_utc_milliseconds() {
 }
 
 #[test]
-fn write_that_does_not_fit_is_refused_by_name() {
+fn invalid_ids_and_values_are_refused_with_a_specific_message() {
     let long = "x".repeat(65);
     let wide = "x".repeat(4_097);
     type Case = (
@@ -291,7 +291,7 @@ fn write_that_does_not_fit_is_refused_by_name() {
 }
 
 #[test]
-fn write_with_nothing_or_a_lone_condition_is_refused() {
+fn empty_write_condition_without_upserts_and_duplicate_id_are_refused() {
     let empty = NamespaceSchema::default();
     assert!(bind(&empty, &WriteBatch::default()).is_err());
     let mut deletes = WriteBatch {
@@ -361,7 +361,7 @@ fn metric_and_vectors_are_fixed_by_first_vector_write() {
 }
 
 #[test]
-fn schema_change_of_filterable_holds_and_of_type_is_refused() {
+fn schema_change_may_alter_filterable_but_not_a_type_or_the_id_kind() {
     let schema = bind_schema(
         &NamespaceSchema::default(),
         &spec(&[("a", "int"), ("l", "[]unknown")]),
@@ -401,7 +401,7 @@ fn schema_change_of_filterable_holds_and_of_type_is_refused() {
 }
 
 #[test]
-fn schema_options_of_text_decide_default_of_filterable_and_merge() {
+fn regex_and_glob_default_filterable_to_false_and_persist_across_declarations() {
     let with = |kind: &str, filterable, regex, glob| {
         let mut spec = spec(&[("a", kind)]);
         let one = spec.attributes.get_mut("a").expect("declared");

@@ -47,7 +47,7 @@ const CLEAN: &str = "id,name,price,sold,on,code\n\
     2,Nut,0.25,false,2024-04-01,042\n";
 
 #[test]
-fn table_gives_the_same_documents_however_it_is_saved() {
+fn csv_dialects_and_locales_give_the_same_documents() {
     let expected = rows(CLEAN);
     assert_eq!(
         expected,
@@ -108,7 +108,7 @@ fn table_gives_the_same_documents_however_it_is_saved() {
 }
 
 #[test]
-fn types_are_those_that_all_cells_of_a_column_have() {
+fn column_type_is_inferred_from_all_its_cells() {
     let column = |cells: &[&str]| {
         let lines = cells.iter().enumerate();
         let lines = lines.map(|(at, cell)| format!("{at},\"{}\"\n", cell.replace('"', "\"\"")));
@@ -148,7 +148,7 @@ fn types_are_those_that_all_cells_of_a_column_have() {
 }
 
 #[test]
-fn what_can_be_read_in_two_ways_is_told_with_what_settles_it() {
+fn ambiguous_dates_and_numbers_and_invalid_headers_are_reported() {
     let dates = "id,on\n1,3/4/2024\n2,5/6/2024\n";
     let (found, table, _) = read(dates, TableOptions::default()).expect("a table");
     assert_eq!(found[0]["on"], "3/4/2024");
@@ -183,7 +183,7 @@ fn what_can_be_read_in_two_ways_is_told_with_what_settles_it() {
 }
 
 #[test]
-fn row_that_does_not_fit_is_told_by_its_line_and_harms_no_other() {
+fn invalid_rows_are_reported_by_line_and_valid_rows_are_kept() {
     let text = "id,n,t\n1,1,\"two\nlines\"\n2,2,b\n3,x,c\n,4,d\n5,5,e,f\n6,6,g\n";
     let told = TableOptions {
         types: [("n".to_owned(), AttributeType::parse("int").expect("a type"))].into(),
@@ -202,7 +202,7 @@ fn row_that_does_not_fit_is_told_by_its_line_and_harms_no_other() {
 }
 
 #[test]
-fn sum_below_a_table_is_refused_and_makes_no_text_of_the_ids() {
+fn totals_row_is_rejected_and_ids_stay_integers() {
     let (rows, _, failures) =
         read("id,n\n1,5\n2,6\nTotal,11\n", TableOptions::default()).expect("a table");
     assert_eq!(rows, [json!({"id": 1, "n": 5}), json!({"id": 2, "n": 6})]);
@@ -211,7 +211,7 @@ fn sum_below_a_table_is_refused_and_makes_no_text_of_the_ids() {
 }
 
 #[test]
-fn one_word_among_numbers_is_told() {
+fn numbers_with_currency_symbols_are_reported_in_a_note() {
     let (_, table, _) = read("id,n\n1,5\n2,$6\n3,7\n", TableOptions::default()).expect("a table");
     let told = table.notes()[0].clone();
     assert!(told.contains("`$6` is not a number"), "{told}");
@@ -221,7 +221,7 @@ fn one_word_among_numbers_is_told() {
 }
 
 #[test]
-fn columns_mean_the_attributes_that_are_there_whatever_the_case_of_their_letters() {
+fn column_names_match_attributes_case_insensitively() {
     let told = TableOptions {
         types: [(
             "name".to_owned(),
@@ -245,7 +245,7 @@ fn text_that_begins_like_a_formula_stays_text() {
 }
 
 #[test]
-fn pieces_end_with_rows_though_cells_have_line_breaks() {
+fn pieces_end_at_row_boundaries_despite_line_breaks_in_cells() {
     let row = format!("{{}},\"{}\",a \"quoted\" word\n", "x\n\"\"".repeat(300));
     let mut text = "id,t,u\n".to_owned();
     for id in 0..9_000 {

@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn arrow_stream_gives_rows_as_it_arrives_and_is_refused_where_it_breaks_off() {
+    fn arrow_stream_decodes_incrementally_and_fails_if_truncated() {
         let ids: ArrayRef = Arc::new(UInt64Array::from_iter_values(0..100));
         let batch = RecordBatch::try_from_iter([("id", ids)]).expect("a batch");
         let mut stream = StreamWriter::try_new(Vec::new(), &batch.schema()).expect("a stream");
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn small_and_large_pieces_in_turns_give_every_row_once_in_order() {
+    fn changing_the_piece_size_yields_every_row_once_in_order() {
         let ids: ArrayRef = Arc::new(UInt64Array::from_iter_values(0..9_000));
         let batch = RecordBatch::try_from_iter([("id", ids)]).expect("a batch");
         let mut stream = StreamWriter::try_new(Vec::new(), &batch.schema()).expect("a stream");
@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn batch_of_a_whole_file_is_cut_into_pieces_of_one_size() {
+    fn large_record_batch_is_split_into_several_pieces() {
         let n_rows = 40_000;
         let ids: ArrayRef = Arc::new(UInt64Array::from_iter_values(0..n_rows));
         let text = "x".repeat(1_000);

@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn update_says_what_changes_and_what_is_left_to_the_servers() {
+    fn update_distinguishes_set_null_and_omitted_fields() {
         let found = parse(r#"{"enabled": false, "max_segments": 4, "min_deleted_ratio": 0.07}"#);
         let expected = MergeSettingsChange {
             enabled: Some(Some(false)),
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn update_that_is_wrong_is_refused_by_the_name_of_its_field() {
+    fn invalid_update_is_refused_and_names_the_field() {
         for (body, named) in [
             (r#"{"max_segments": 1}"#, "max_segments"),
             (r#"{"max_segments": 1001}"#, "max_segments"),
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn view_shows_what_holds_and_every_ratio_comes_back() {
+    fn config_shows_effective_settings_and_every_ratio_round_trips() {
         for percent_set in 1..=100 {
             let merging = MergeSettings {
                 max_segments: Some(7),

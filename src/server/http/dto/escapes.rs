@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn halves_are_replaced_and_pairs_and_other_escapes_stay() {
+    fn only_lone_surrogates_are_replaced() {
         for (text, expected) in [
             (r#""\ud83d\ude00""#, r#""\ud83d\ude00""#),
             (r#""\ud83d""#, r#""\uFfFd""#),
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn longest_text_is_that_of_texts_with_an_escape() {
+    fn longest_string_length_counts_only_strings_with_escapes() {
         let longest = |text: &str| survey(text.as_bytes()).longest_text;
         assert_eq!(longest(r#"{"a long name":"plain"}"#), 0);
         assert_eq!(longest(r#"{"a long name":"a\n","b":"\""}"#), 4);

@@ -21,7 +21,7 @@ fn checked_in_document_matches_the_types() {
 }
 
 #[test]
-fn routes_described_are_those_served() {
+fn documented_routes_match_the_served_routes() {
     let document = document();
     let paths = document["paths"].as_object().expect("paths");
     let described: BTreeSet<&str> = paths.keys().map(String::as_str).collect();

@@ -48,7 +48,7 @@ fn footer_with_any_flipped_byte_or_cut_is_corrupted() {
 
 /// A malformed footer with valid checksums may be accepted or rejected, but must not cause a panic.
 #[test]
-fn footer_with_right_hash_and_strange_payload_does_not_panic() {
+fn malformed_footer_with_valid_checksum_does_not_panic() {
     let (sealed, good) = small_footer();
     let payload = &good[frame::HEADER_BYTES..];
     let mut panics = Vec::new();

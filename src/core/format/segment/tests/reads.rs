@@ -100,7 +100,7 @@ fn column_read_of_scattered_rows_gives_the_rows_sealed() {
 }
 
 #[test]
-fn column_read_of_few_rows_asks_for_few_bytes() {
+fn column_read_of_few_rows_fetches_few_bytes() {
     let text = AttributeType::Scalar(ScalarType::Uuid);
     let sample = sample(
         IdKind::Uint,
@@ -313,7 +313,7 @@ fn stats_bound_every_value() {
 }
 
 #[test]
-fn sums_cover_both_files() {
+fn block_checksums_cover_parquet_and_index_files() {
     let sample = sample(
         IdKind::Uint,
         &[AttributeType::Vector {

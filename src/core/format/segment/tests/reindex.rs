@@ -46,7 +46,7 @@ fn again(sealed: &SealedSegment, schema: &NamespaceSchema) -> crate::error::Resu
 }
 
 #[test]
-fn index_made_again_is_the_one_that_a_seal_under_the_new_schema_makes() {
+fn rebuilt_index_equals_a_fresh_one_under_the_new_schema() {
     for (kind, n_rows) in [
         (IdKind::Uint, 1),
         (IdKind::Uuid, 65),
@@ -78,7 +78,7 @@ fn index_made_again_is_the_one_that_a_seal_under_the_new_schema_makes() {
 }
 
 #[test]
-fn attributes_without_an_index_are_those_with_values_that_filters_could_not_name() {
+fn unindexed_lists_indexable_columns_that_are_not_filterable() {
     let types = [
         AttributeType::Scalar(ScalarType::Int),
         AttributeType::Array(ScalarType::String),
@@ -108,7 +108,7 @@ fn attributes_without_an_index_are_those_with_values_that_filters_could_not_name
 }
 
 #[test]
-fn index_of_documents_that_are_not_the_named_ones_is_not_made() {
+fn reindex_refuses_parquet_with_wrong_hash_or_length() {
     let all = schema(IdKind::Uint, &[AttributeType::Scalar(ScalarType::Int)]);
     let old = seal(&batches(&all, 40, 700, 1), &filtering(&all, |_| false)).unwrap();
     let mut flipped = old.parquet.to_vec();
@@ -122,7 +122,7 @@ fn index_of_documents_that_are_not_the_named_ones_is_not_made() {
 }
 
 #[test]
-fn segment_that_is_said_to_have_other_rows_gets_no_index() {
+fn reindex_refuses_segment_with_wrong_row_count_or_size() {
     let all = schema(IdKind::Uint, &[AttributeType::Scalar(ScalarType::Int)]);
     let old = seal(&batches(&all, 40, 700, 1), &all).unwrap();
     let right = named(&old);

@@ -28,7 +28,7 @@ fn errors(tree: &Tree, rows: &[f32]) -> (f32, f32) {
 }
 
 #[test]
-fn rows_of_many_clusters_are_assigned_nearly_to_the_nearest() {
+fn tree_assignment_error_is_within_one_percent_of_nearest_centroid() {
     let rows = clumps(20_000, DIMS, 60, 7);
     let tree = Tree::train(&rows, DIMS, 400, 1);
     assert_eq!(tree.clusters(), 400);
@@ -37,7 +37,7 @@ fn rows_of_many_clusters_are_assigned_nearly_to_the_nearest() {
 }
 
 #[test]
-fn centroids_of_more_clusters_than_clumps_lie_within_them() {
+fn centroids_fit_every_clump_when_clusters_outnumber_clumps() {
     // Centres are 4 apart at least, which is many times the width of a clump.
     let rows: Vec<f32> = (0..3_000)
         .flat_map(|row| {
@@ -52,7 +52,7 @@ fn centroids_of_more_clusters_than_clumps_lie_within_them() {
 }
 
 #[test]
-fn centroids_that_equal_rows_have_no_use_for_go_to_other_rows() {
+fn duplicate_rows_leave_few_clusters_empty() {
     // Half of all rows are equal, and so are half of the centroids at first.
     let mut rows = clumps(10_000, DIMS, 50, 3);
     rows.resize(2 * rows.len(), 0.25);
@@ -69,7 +69,7 @@ proptest! {
 
     /// Covers identical rows, fewer rows than clusters, and a single row.
     #[test]
-    fn rows_however_few_and_alike_are_all_assigned(
+    fn few_or_identical_rows_are_all_assigned_to_clusters(
         rows in 1_usize..300,
         distinct in 1_usize..20,
         clusters in 1_usize..100,

@@ -208,7 +208,7 @@ fn sample(metric: DistanceMetric) -> &'static Sample {
 }
 
 #[test]
-fn search_of_clumped_rows_finds_nearly_all_under_any_metric() {
+fn search_of_clustered_data_has_high_recall_under_every_metric() {
     for metric in DistanceMetric::ALL {
         let Sample {
             vectors,
@@ -225,7 +225,7 @@ fn search_of_clumped_rows_finds_nearly_all_under_any_metric() {
 }
 
 #[test]
-fn search_under_filters_of_any_share_finds_matches_alone_and_never_too_few() {
+fn filtered_search_returns_enough_matches_with_high_recall_at_any_selectivity() {
     let Sample {
         vectors,
         queries,
@@ -254,7 +254,7 @@ fn search_under_filters_of_any_share_finds_matches_alone_and_never_too_few() {
 
 /// Splitting the rows across indexes with different means does not reduce recall.
 #[test]
-fn search_over_indexes_of_several_spaces_finds_the_nearest_of_all() {
+fn search_across_indexes_with_different_means_keeps_recall() {
     for metric in DistanceMetric::ALL {
         let Sample {
             vectors,
@@ -284,7 +284,7 @@ fn search_over_indexes_of_several_spaces_finds_the_nearest_of_all() {
 
 /// A few rows from every clump form one wide cluster, whose centroid is far from any query.
 #[test]
-fn search_of_an_index_of_one_wide_cluster_beside_others_finds_its_rows() {
+fn search_across_indexes_finds_rows_of_a_single_wide_cluster() {
     let vectors = clumps(2 * ROWS, DIMS, 5, 3);
     let mut parts = [const { Vec::new() }; 3];
     for (row, vector) in vectors.chunks_exact(DIMS).enumerate() {
@@ -302,7 +302,7 @@ fn search_of_an_index_of_one_wide_cluster_beside_others_finds_its_rows() {
 }
 
 #[test]
-fn rows_looked_at_one_by_one_have_the_distances_that_clusters_give() {
+fn scoring_selected_rows_equals_a_filtered_cluster_scan() {
     let Sample { vectors, made, .. } = sample(DotProduct);
     let matching = |row: usize| row % 500 == 3;
     let filter = [bitmap(ROWS, matching)];
@@ -325,7 +325,7 @@ fn rows_looked_at_one_by_one_have_the_distances_that_clusters_give() {
 
 /// Half of all rows match, but none near the query.
 #[test]
-fn search_whose_near_rows_do_not_match_goes_on_to_those_that_do() {
+fn filtered_search_probes_further_when_no_nearby_row_matches() {
     let Sample { vectors, made, .. } = sample(Cosine);
     let filter = [bitmap(ROWS, |row| row >= ROWS / 2)];
     let query = &vectors[..DIMS];
@@ -342,7 +342,7 @@ fn first_clusters(made: &TestIndex, query: &[f32], matching: usize) -> usize {
 
 /// The probe count adapts to the data without configuration.
 #[test]
-fn search_in_noise_looks_into_most_clusters_and_in_clumps_into_few() {
+fn search_probes_most_clusters_on_noise_and_few_on_clustered_data() {
     let noise = Numbers(5).take(ROWS * DIMS);
     let queries = Numbers(6).take(20 * DIMS);
     let made = make(EuclideanSquared, &noise, DIMS);
@@ -367,7 +367,7 @@ fn search_in_noise_looks_into_most_clusters_and_in_clumps_into_few() {
 }
 
 #[test]
-fn search_where_no_row_matches_names_no_cluster() {
+fn search_without_matching_rows_probes_no_cluster() {
     let vectors = clumps(500, DIMS, 5, 2);
     let made = make(Cosine, &vectors, DIMS);
     let searched = searched(&made, &vectors[..DIMS], 0);
@@ -377,7 +377,7 @@ fn search_where_no_row_matches_names_no_cluster() {
 }
 
 #[test]
-fn rows_of_each_cluster_ascend_and_are_not_too_many() {
+fn clusters_partition_the_rows_in_sorted_lists_of_bounded_size() {
     // Identical rows cannot be separated, but the cluster size limit still applies.
     let mut vectors = clumps(ROWS, DIMS, 100, 2);
     vectors[..10_000 * DIMS].fill(0.5);

@@ -61,7 +61,7 @@ fn factors(add: &[f32], multiply: &[u16], error: &[u16]) -> Vec<u8> {
 
 /// With `add` set to the negated expected sum, a row's estimate is 0 only if the kernel's sum is correct.
 #[test]
-fn survivors_of_every_set_have_the_sums_that_tables_mean() {
+fn every_scan_kernel_computes_the_exact_lookup_table_sums() {
     const ONE: u16 = 0x3f80;
     for n_planes in PLANES_TESTED {
         for full in [false, true] {
@@ -84,7 +84,7 @@ fn survivors_of_every_set_have_the_sums_that_tables_mean() {
 
 /// Different processors must select exactly the same survivors.
 #[test]
-fn survivors_of_every_set_equal_scalar() {
+fn every_scan_kernel_selects_the_same_rows_as_scalar() {
     let scalar = available().last().expect("the scalar set runs everywhere");
     let mut numbers = Numbers(1);
     let mut survivors = 0;
@@ -124,7 +124,7 @@ fn survivors_of_every_set_equal_scalar() {
 }
 
 #[test]
-fn survivors_of_a_row_not_there_or_not_a_number_are_none() {
+fn padding_and_nan_rows_never_survive_the_scan() {
     let block = [
         vec![0; 8 * BLOCK_ROWS],
         factors(&[f32::INFINITY, f32::NAN].repeat(32), &[0; 64], &[0; 64]),
@@ -142,7 +142,7 @@ fn survivors_of_a_row_not_there_or_not_a_number_are_none() {
 }
 
 #[test]
-fn products_of_every_set_equal_exact_sums() {
+fn every_kernel_computes_exact_row_code_dot_products() {
     for dims in PLANES_TESTED.map(|planes| planes * 8) {
         for full in [false, true] {
             let mut numbers = Numbers(dims as u64);
@@ -183,7 +183,7 @@ fn products_of_every_set_equal_exact_sums() {
 
 #[test]
 #[should_panic(expected = "a scan block must have the dimensions of the query")]
-fn survivors_of_a_block_of_other_dimensions_panic() {
+fn scan_block_with_wrong_dimensions_panics() {
     let scalar = available().last().expect("the scalar set runs everywhere");
     let look_ups = scalar.look_ups(&tables(&mut Numbers(1), 16, true));
     scalar.survivors(&[0; 8 * BLOCK_ROWS + FACTOR_BYTES], &look_ups, &COUNTING);
@@ -191,7 +191,7 @@ fn survivors_of_a_block_of_other_dimensions_panic() {
 
 #[test]
 #[should_panic(expected = "a code for each level")]
-fn products_of_other_dimensions_panic() {
+fn row_code_product_with_wrong_dimensions_panics() {
     let scalar = available().last().expect("the scalar set runs everywhere");
     scalar.product_8(&[Line([0; 32]); 2], &[0; 128]);
 }

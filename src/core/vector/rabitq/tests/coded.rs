@@ -11,7 +11,7 @@ const ROWS: usize = 60;
 /// Two clumps in one cluster are far from its centroid, so their codes are coarse. Requantizing around a clump's own mean does
 /// not make them more accurate.
 #[test]
-fn codes_made_of_coarse_codes_tell_how_far_off_they_are() {
+fn requantized_coarse_codes_stay_within_three_reported_deviations() {
     let mut numbers = Numbers(5);
     let mut clump = |middle: f32| {
         let noise = numbers.take(ROWS * DIMS).into_iter();

@@ -13,7 +13,7 @@ fn all(n: usize) -> Vec<u64> {
 }
 
 #[test]
-fn survivors_without_a_threshold_are_the_rows_there_are() {
+fn infinite_threshold_keeps_every_row_and_no_padding() {
     let mut numbers = Numbers(1);
     let space = Space::new(EuclideanSquared, 100, 1, &numbers.take(100));
     for n in [1, 2, 63, 64, 65, 200] {
@@ -46,7 +46,7 @@ fn nearest_row_of_a_row_is_itself() {
 }
 
 #[test]
-fn rows_equal_to_their_centroid_are_as_far_as_it() {
+fn rows_equal_to_their_centroid_have_its_distance() {
     let mut numbers = Numbers(1);
     let space = Space::new(EuclideanSquared, 64, 1, &numbers.take(64));
     for bits in BITS {
@@ -62,7 +62,7 @@ fn rows_equal_to_their_centroid_are_as_far_as_it() {
 
 /// Ranking needs finite distances, and every row must survive an infinite threshold.
 #[test]
-fn distances_of_extreme_vectors_are_numbers() {
+fn distances_of_extreme_vectors_are_finite() {
     const SCALES: [f32; 12] = [
         0.0, 1e-45, 1e-38, 1e-30, 1e-23, 1e-22, 1e-20, 1e-18, 1.0, 1e9, 1e18, 1e38,
     ];

@@ -73,7 +73,7 @@ fn bias(misses: &[f64]) -> f64 {
 }
 
 #[test]
-fn estimates_of_random_rows_are_unbiased_and_as_near_as_their_bits_allow() {
+fn distance_estimates_are_unbiased_and_within_the_error_for_their_bits() {
     for dims in [64, 100, 768] {
         for (bits, most) in [(RowCodeBits::Four, 0.13), (RowCodeBits::Eight, 0.012)] {
             let Misses { bounds, estimates } = Misses::new(dims, 640, bits, 0.0);
@@ -87,7 +87,7 @@ fn estimates_of_random_rows_are_unbiased_and_as_near_as_their_bits_allow() {
 
 /// The error unit already includes `sqrt(dims)`.
 #[test]
-fn estimates_of_more_dimensions_are_nearer_by_their_root() {
+fn scan_code_error_shrinks_with_the_square_root_of_dimensions() {
     for dims in [64, 256, 1_024, 4_096] {
         let bounds = Misses::new(dims, 64, RowCodeBits::Four, 0.0).bounds;
         assert!((size(&bounds) / 0.756 - 1.0).abs() < 0.1, "{dims}");
@@ -96,7 +96,7 @@ fn estimates_of_more_dimensions_are_nearer_by_their_root() {
 
 /// The expected rates come from the normal distribution.
 #[test]
-fn bounds_of_random_rows_hold_as_often_as_deviations_promise() {
+fn distance_bounds_hold_at_the_rates_of_a_normal_distribution() {
     let promises = [
         (1.0, 0.8413),
         (1.5, 0.9332),
@@ -153,7 +153,7 @@ fn bounds_of_a_narrow_cluster_far_from_the_mean_hold() {
 }
 
 #[test]
-fn estimates_of_dot_products_are_unbiased_wherever_the_mean_lies() {
+fn dot_product_estimates_are_unbiased_for_any_mean() {
     for distance in [0.0, 1.0, 10.0] {
         let mut misses = Misses::default();
         for seed in 0..8 {

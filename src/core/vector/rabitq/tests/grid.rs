@@ -40,7 +40,7 @@ fn least_sine(residual: &[f32], levels: u32) -> f64 {
 }
 
 #[test]
-fn row_codes_of_one_scale_are_nearly_as_near_as_the_best() {
+fn fixed_scale_row_codes_are_nearly_as_accurate_as_the_optimal_scale() {
     for (bits, levels) in [(RowCodeBits::Four, 8), (RowCodeBits::Eight, 128)] {
         for (dims, most) in [(64, 1.12), (768, 1.03)] {
             let mut numbers = Numbers(1);

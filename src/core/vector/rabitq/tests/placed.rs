@@ -27,7 +27,7 @@ fn placed_vectors_of_any_dimensions_keep_lengths_and_angles() {
 
 /// Sign quantization is least accurate when a few components dominate the norm.
 #[test]
-fn placed_vectors_of_one_component_or_equal_ones_are_spread_evenly() {
+fn rotation_spreads_one_hot_and_constant_vectors_evenly() {
     for dims in DIMS {
         let space = centred(dims, dims as u64);
         let (mut first, mut last) = (vec![0.0; dims], vec![0.0; dims]);

@@ -69,7 +69,7 @@ async fn mark(bucket: &Arc<dyn Bucket>) {
 }
 
 #[tokio::test]
-async fn damaged_and_missing_indexes_are_built_again_and_nothing_is_written_over() {
+async fn repair_rebuilds_corrupt_and_missing_indexes_without_overwriting() {
     let (bucket, _) = flushed().await;
     let expected = rows(&bucket).await;
     let indexes = keys(&bucket, ".idx").await;
@@ -123,7 +123,7 @@ async fn damaged_and_missing_indexes_are_built_again_and_nothing_is_written_over
 }
 
 #[tokio::test]
-async fn name_that_lost_its_only_record_comes_back() {
+async fn repair_restores_the_only_name_record_when_it_is_missing() {
     let (bucket, _) = flushed().await;
     let expected = rows(&bucket).await;
     let record = path::name_record(&name(), 1);
@@ -138,7 +138,7 @@ async fn name_that_lost_its_only_record_comes_back() {
 }
 
 #[tokio::test]
-async fn damaged_copies_are_written_again_and_markers_of_whole_objects_removed() {
+async fn repair_rewrites_corrupt_hints_and_removes_stale_quarantine_markers() {
     let (bucket, _) = flushed().await;
     let documents = keys(&bucket, ".parquet").await.remove(0);
     let whole = objects(&bucket).await;
@@ -170,7 +170,7 @@ async fn damaged_copies_are_written_again_and_markers_of_whole_objects_removed()
 }
 
 #[tokio::test]
-async fn what_has_no_whole_source_is_left_and_told_and_stays_unclean() {
+async fn unrepairable_objects_are_reported_and_left_unchanged() {
     for (first, part) in [
         (".parquet", "backup"),
         ("/wal/", "backup"),
@@ -200,7 +200,7 @@ async fn what_has_no_whole_source_is_left_and_told_and_stays_unclean() {
 }
 
 #[tokio::test]
-async fn name_record_is_written_again_as_it_was() {
+async fn repair_restores_name_records_byte_for_byte() {
     let (bucket, _) = flushed().await;
     let engine = Engine::new(flushed_world(&bucket), EngineOptions::default());
     let write = async |id: i64| {

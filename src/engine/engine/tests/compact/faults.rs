@@ -3,7 +3,7 @@
 use super::*;
 
 #[tokio::test(start_paused = true)]
-async fn merge_with_a_fault_at_each_create_ends_and_changes_no_answer() {
+async fn compaction_with_a_fault_at_each_create_completes_with_the_same_results() {
     use CreateFault::{Duplicate, FalseExists, Late, Lose, LoseAnswer, Refuse};
     let bucket = memory();
     let first = asked_only(&bucket, 1);
@@ -34,7 +34,7 @@ async fn merge_with_a_fault_at_each_create_ends_and_changes_no_answer() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn claim_of_an_engine_that_died_in_a_merge_is_taken_back() {
+async fn compaction_claim_of_a_dead_engine_is_revoked() {
     let bucket = memory();
     let first = asked_only(&bucket, 1);
     library(&first).await;
@@ -70,7 +70,7 @@ async fn damage(bucket: &Arc<dyn Bucket>, key: &str, at: usize) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn segment_that_is_damaged_is_named_and_the_others_are_merged_without_it() {
+async fn corrupt_segment_is_reported_and_the_others_are_compacted() {
     let bucket = memory();
     let writer = asked_only(&bucket, 1);
     for n in 0..5 {
@@ -117,7 +117,7 @@ async fn segment_that_is_damaged_is_named_and_the_others_are_merged_without_it()
 const DAMAGED_LONG_MS: u64 = 11 * 60 * 1_000;
 
 #[tokio::test(start_paused = true)]
-async fn merge_that_always_fails_is_tried_ever_more_seldom() {
+async fn failing_compaction_backs_off() {
     let bucket = memory();
     let first = asked_only(&bucket, 1);
     library(&first).await;
@@ -139,7 +139,7 @@ async fn merge_that_always_fails_is_tried_ever_more_seldom() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn engine_that_drains_ends_its_merge_and_gives_its_claim_up() {
+async fn drain_fails_a_manual_compaction_and_leaves_no_claim() {
     let bucket = memory();
     let faulty = Arc::new(FaultLayer::new(
         Arc::clone(&bucket),

@@ -54,7 +54,7 @@ async fn only_needed(bucket: &Arc<dyn Bucket>, engine: &Engine) {
 }
 
 #[tokio::test]
-async fn files_that_were_merged_go_in_one_pass_and_no_answer_changes() {
+async fn gc_deletes_compaction_inputs_in_one_pass_and_results_are_unchanged() {
     let bucket = memory();
     let (writer, _) = keeping(&bucket, 1, 0, 0);
     library(&writer).await;
@@ -82,7 +82,7 @@ async fn files_that_were_merged_go_in_one_pass_and_no_answer_changes() {
 }
 
 #[tokio::test]
-async fn files_of_states_of_the_past_stay_for_as_long_as_these_can_be_had() {
+async fn gc_keeps_files_of_past_states_until_retention_expires() {
     let bucket = memory();
     let (writer, clock) = keeping(&bucket, 1, 1_000, 0);
     library(&writer).await;
@@ -120,7 +120,7 @@ async fn files_of_states_of_the_past_stay_for_as_long_as_these_can_be_had() {
 }
 
 #[tokio::test]
-async fn files_of_a_claim_stay_while_it_stands_and_go_once_it_is_given_up() {
+async fn gc_keeps_files_of_a_claim_until_it_is_revoked() {
     let bucket = memory();
     let (writer, _) = keeping(&bucket, 1, 0, u64::MAX);
     library(&writer).await;
@@ -172,7 +172,7 @@ async fn files_of_a_claim_stay_while_it_stands_and_go_once_it_is_given_up() {
 }
 
 #[tokio::test]
-async fn pass_that_deletes_has_a_manifest_of_the_newest_state_written_first() {
+async fn gc_that_deletes_files_writes_a_manifest_of_the_newest_state() {
     let bucket = memory();
     let (writer, _) = keeping(&bucket, 1, 0, 0);
     library(&writer).await;
@@ -199,7 +199,7 @@ async fn pass_that_deletes_has_a_manifest_of_the_newest_state_written_first() {
 }
 
 #[tokio::test]
-async fn state_that_is_pinned_keeps_its_files_and_its_manifest_until_it_is_not() {
+async fn gc_keeps_the_files_and_manifest_of_a_pinned_state_until_unpinned() {
     let bucket = memory();
     let (writer, _) = keeping(&bucket, 1, 0, 0);
     library(&writer).await;
@@ -239,7 +239,7 @@ async fn state_that_is_pinned_keeps_its_files_and_its_manifest_until_it_is_not()
 }
 
 #[tokio::test]
-async fn manifest_that_cannot_be_read_keeps_everything_until_it_is_given_up() {
+async fn corrupt_manifest_blocks_gc_until_its_retention_expires() {
     let bucket = memory();
     let (writer, clock) = keeping(&bucket, 1, 1_000, 0);
     library(&writer).await;
@@ -262,7 +262,7 @@ async fn manifest_that_cannot_be_read_keeps_everything_until_it_is_given_up() {
 }
 
 #[tokio::test]
-async fn pass_by_itself_follows_a_merge_after_the_interval() {
+async fn gc_runs_automatically_after_a_compaction() {
     let bucket = memory();
     let mut world = world_on(Arc::clone(&bucket), 1);
     world.clock = Arc::new(ManualClock::new(Timestamp(0)));
@@ -287,7 +287,7 @@ async fn pass_by_itself_follows_a_merge_after_the_interval() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn passes_on_a_store_that_fails_delete_nothing_that_is_needed() {
+async fn gc_under_store_faults_deletes_no_referenced_file() {
     let bucket = memory();
     let (first, _) = keeping(&bucket, 1, 0, 0);
     library(&first).await;
@@ -313,7 +313,7 @@ async fn passes_on_a_store_that_fails_delete_nothing_that_is_needed() {
 }
 
 #[tokio::test]
-async fn any_order_of_work_on_two_engines_keeps_what_is_needed_and_leaves_nothing_else() {
+async fn gc_keeps_exactly_the_referenced_files_under_random_work_on_two_engines() {
     for seed in 1..8_u64 {
         let bucket = memory();
         let engines = [keeping(&bucket, 1, 0, 0).0, keeping(&bucket, 2, 0, 0).0];

@@ -30,7 +30,7 @@ async fn same_everywhere(bucket: &Arc<dyn Bucket>, engines: &[&Engine], expected
 }
 
 #[tokio::test(start_paused = true)]
-async fn writes_while_segments_are_merged_are_seen_before_and_after() {
+async fn writes_during_a_compaction_are_visible_before_and_after_its_commit() {
     let bucket = memory();
     let (engine, _, faulty) = held_up(&bucket, 1);
     let other = asked_only(&bucket, 2);
@@ -62,7 +62,7 @@ async fn writes_while_segments_are_merged_are_seen_before_and_after() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn flush_that_comes_before_a_commit_moves_its_deletions_into_the_output() {
+async fn deletions_flushed_during_a_compaction_apply_to_its_output() {
     // Files of the first output: before and after each, and once for each of two flushes.
     for (point, part) in [
         (Point::BeforeCreate, ".parquet"),
@@ -107,7 +107,7 @@ async fn flush_that_comes_before_a_commit_moves_its_deletions_into_the_output() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn flush_that_leaves_no_row_of_an_output_leaves_no_output() {
+async fn compaction_output_is_discarded_if_a_flush_deletes_all_its_rows() {
     let bucket = memory();
     let (engine, _, faulty) = held_up(&bucket, 1);
     quarters(&engine).await;
@@ -128,7 +128,7 @@ async fn flush_that_leaves_no_row_of_an_output_leaves_no_output() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn flush_whose_segments_are_merged_away_says_it_of_the_output_and_sends_no_row_twice() {
+async fn flush_overtaken_by_a_compaction_remaps_its_deletions_and_uploads_once() {
     for same_engine in [true, false] {
         let bucket = memory();
         let (engine, _, faulty) = held_up(&bucket, 1);
@@ -173,7 +173,7 @@ async fn flush_whose_segments_are_merged_away_says_it_of_the_output_and_sends_no
 }
 
 #[tokio::test(start_paused = true)]
-async fn segments_that_one_engine_merges_are_left_to_it_until_it_counts_as_dead() {
+async fn segments_claimed_for_compaction_are_skipped_until_the_claim_expires() {
     let bucket = memory();
     let (slow, _, faulty) = held_up(&bucket, 1);
     quarters(&slow).await;
@@ -209,7 +209,7 @@ async fn segments_that_one_engine_merges_are_left_to_it_until_it_counts_as_dead(
 }
 
 #[tokio::test(start_paused = true)]
-async fn merge_whose_claim_is_given_up_changes_nothing() {
+async fn compaction_whose_claim_is_revoked_changes_nothing() {
     let bucket = memory();
     let (engine, _, faulty) = held_up(&bucket, 1);
     quarters(&engine).await;
@@ -248,8 +248,7 @@ async fn merge_whose_claim_is_given_up_changes_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn index_that_is_built_while_its_segment_is_merged_comes_to_nothing_and_the_other_way_round()
-{
+async fn index_build_racing_a_compaction_ends_indexed_in_either_order() {
     for merge_first in [true, false] {
         let bucket = memory();
         let (engine, _, faulty) = held_up(&bucket, 1);
@@ -298,7 +297,7 @@ async fn index_that_is_built_while_its_segment_is_merged_comes_to_nothing_and_th
 }
 
 #[tokio::test(start_paused = true)]
-async fn attribute_that_is_dropped_while_its_segments_are_merged_harms_nothing() {
+async fn attribute_dropped_during_a_compaction_stays_dropped() {
     let bucket = memory();
     let (engine, _, faulty) = held_up(&bucket, 1);
     quarters(&engine).await;

@@ -65,7 +65,7 @@ async fn must_refuse(engine: &Engine, batch: WriteBatch, parts: [&str; 2]) {
 }
 
 #[tokio::test]
-async fn delete_by_filter_over_its_rows_is_refused_or_partial() {
+async fn delete_by_filter_over_the_row_limit_is_refused_or_partial() {
     for (place, engine) in libraries_with(few(4)).await {
         let parts = ["`delete_by_filter`", "at most 4 rows"];
         must_refuse(&engine, delete_where(from_1904()), parts).await;
@@ -85,7 +85,7 @@ async fn delete_by_filter_over_its_rows_is_refused_or_partial() {
 }
 
 #[tokio::test]
-async fn patch_by_filter_over_its_rows_is_refused_or_partial() {
+async fn patch_by_filter_over_the_row_limit_is_refused_or_partial() {
     for (place, engine) in libraries_with(few(4)).await {
         let parts = ["`patch_by_filter`", "at most 4 rows"];
         must_refuse(&engine, marking(from_1904()), parts).await;
@@ -135,7 +135,7 @@ async fn patch_by_filter_does_not_count_what_the_same_request_deleted() {
 }
 
 #[tokio::test]
-async fn delete_by_filter_that_is_partial_is_remembered_beside_a_whole_patch() {
+async fn partial_delete_reports_rows_remaining_even_if_the_patch_is_complete() {
     for (place, engine) in libraries_with(few(4)).await {
         let mut batch = partial(delete_where(from_1904()));
         batch.patch_by_filter = marking(compare("year", CompareOp::Lt, 1_902)).patch_by_filter;
@@ -147,7 +147,7 @@ async fn delete_by_filter_that_is_partial_is_remembered_beside_a_whole_patch() {
 }
 
 #[tokio::test]
-async fn delete_by_filter_over_its_bytes_is_refused_or_partial() {
+async fn delete_by_filter_over_the_byte_limit_is_refused_or_partial() {
     // An id is eight bytes.
     for (place, engine) in libraries_with(small(31)).await {
         let parts = ["`delete_by_filter`", "at most 31 bytes"];
@@ -159,7 +159,7 @@ async fn delete_by_filter_over_its_bytes_is_refused_or_partial() {
 }
 
 #[tokio::test]
-async fn patch_by_filter_over_its_bytes_is_refused_or_partial() {
+async fn patch_by_filter_over_the_byte_limit_is_refused_or_partial() {
     // A document has 24 bytes, the patch 16.
     for (place, engine) in libraries_with(small(119)).await {
         let parts = ["`patch_by_filter`", "at most 119 bytes"];
@@ -172,7 +172,7 @@ async fn patch_by_filter_over_its_bytes_is_refused_or_partial() {
 }
 
 #[tokio::test]
-async fn documents_by_id_over_their_bytes_are_too_large_and_the_limit_is_named() {
+async fn write_by_id_that_reads_too_many_stored_bytes_is_refused() {
     const DOCUMENTS: i64 = 1_100;
     let options = EngineOptions {
         write_limits: small(1_000),

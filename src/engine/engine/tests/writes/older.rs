@@ -54,7 +54,7 @@ fn field(name: &str, value: Value) -> (String, Value) {
 }
 
 #[tokio::test]
-async fn patch_of_a_document_older_than_vectors_and_lists_keeps_what_it_has_not() {
+async fn patch_of_a_document_that_predates_attributes_leaves_them_absent() {
     for (place, engine) in veterans().await {
         let changes = patch(vec![
             document(
@@ -141,7 +141,7 @@ async fn condition_on_an_attribute_newer_than_the_document_finds_it_missing() {
 }
 
 #[tokio::test]
-async fn operation_that_makes_no_namespace_finds_none() {
+async fn non_creating_write_to_a_missing_namespace_is_not_found() {
     let engine = engine_on(memory(), 1);
     let any = || Filter::And(Vec::new());
     for batch in [

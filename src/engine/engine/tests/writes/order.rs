@@ -60,7 +60,7 @@ async fn operations_by_id_see_what_filters_of_the_same_request_did() {
 }
 
 #[tokio::test]
-async fn filter_of_a_patch_is_asked_before_the_deletes_of_the_request_and_sees_no_id_operation() {
+async fn patch_by_filter_runs_before_upserts_and_deletes_by_id() {
     for (place, engine) in libraries().await {
         let mut batch = patch_where(compare("year", CompareOp::Gte, 1_908), &mark(1));
         let inserted = upsert([(20, 1_950)]);
@@ -80,7 +80,7 @@ async fn filter_of_a_patch_is_asked_before_the_deletes_of_the_request_and_sees_n
 }
 
 #[tokio::test]
-async fn repeated_request_tells_its_first_outcome_though_its_condition_fails_now() {
+async fn repeated_keyed_request_returns_its_first_outcome_though_its_condition_now_fails() {
     for (place, engine) in libraries().await {
         let year = |value: i64| compare("year", CompareOp::Eq, value);
         let swap = || WriteBatch {
@@ -131,7 +131,7 @@ async fn repeated_request_tells_its_first_outcome_though_its_condition_fails_now
 }
 
 #[tokio::test]
-async fn repeated_partial_write_tells_that_rows_remained() {
+async fn repeated_partial_write_still_reports_rows_remaining() {
     let limits = WriteLimits {
         patch_by_filter_rows: 2,
         ..WriteLimits::default()
@@ -157,7 +157,7 @@ async fn repeated_partial_write_tells_that_rows_remained() {
 }
 
 #[tokio::test]
-async fn filter_after_a_lost_slot_is_asked_again_of_the_state_that_won() {
+async fn write_by_filter_is_re_evaluated_after_losing_the_race_for_a_slot() {
     for flushed in [false, true] {
         let bucket = memory();
         let (a, b) = (engine_on(Arc::clone(&bucket), 1), engine_on(bucket, 2));
@@ -183,7 +183,7 @@ async fn filter_after_a_lost_slot_is_asked_again_of_the_state_that_won() {
 }
 
 #[tokio::test]
-async fn filter_sees_writes_that_came_before_it_at_the_same_moment() {
+async fn delete_by_filter_sees_concurrent_writes_queued_before_it() {
     for (place, engine) in libraries().await {
         let early = || compare("year", CompareOp::Lt, 1_000);
         for round in 0..10 {

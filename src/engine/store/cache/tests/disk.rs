@@ -105,7 +105,7 @@ async fn read_all_kinds(setup: &Setup) {
 }
 
 #[tokio::test]
-async fn read_after_a_restart_asks_the_disk_and_not_the_store() {
+async fn read_after_a_restart_is_served_from_disk() {
     let disk = TestDisk::new(Fault::None);
     let first = restarted(&disk).await;
     read_all_kinds(&first).await;
@@ -125,7 +125,7 @@ async fn read_after_a_restart_asks_the_disk_and_not_the_store() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn read_from_a_failing_disk_is_right_and_asks_the_store() {
+async fn failing_disk_falls_back_to_the_store() {
     for (fault, outcome) in [
         (Fault::Full, "absent"),
         (Fault::Unreadable, "absent"),
@@ -151,7 +151,7 @@ async fn read_from_a_failing_disk_is_right_and_asks_the_store() {
 
 #[tokio::test(start_paused = true)]
 #[allow(clippy::disallowed_methods, reason = "the clock that is paused")]
-async fn disk_that_hangs_is_left_alone_and_tried_again_later() {
+async fn hanging_disk_is_skipped_with_exponential_backoff() {
     let disk = TestDisk::new(Fault::None);
     read_all_kinds(&restarted(&disk).await).await;
     *disk.fault.lock() = Fault::Hang;
@@ -178,7 +178,7 @@ async fn disk_that_hangs_is_left_alone_and_tried_again_later() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn disk_that_hung_is_written_again_though_it_has_none_of_the_parts_read() {
+async fn disk_writes_resume_after_a_hang_even_if_every_read_misses() {
     let disk = TestDisk::new(Fault::None);
     read_all_kinds(&restarted(&disk).await).await;
     *disk.fault.lock() = Fault::Hang;
@@ -200,7 +200,7 @@ async fn disk_that_hung_is_written_again_though_it_has_none_of_the_parts_read() 
 }
 
 #[tokio::test]
-async fn scan_that_passes_by_writes_nothing() {
+async fn bypassing_read_writes_nothing_to_disk() {
     let disk = TestDisk::new(Fault::None);
     let setup = restarted(&disk).await;
     let ranges = [0..BYTES];
@@ -213,7 +213,7 @@ async fn scan_that_passes_by_writes_nothing() {
 }
 
 #[tokio::test]
-async fn folder_finds_parts_again_after_a_restart_and_serves_one_at_a_time() {
+async fn cache_folder_survives_a_restart_and_refuses_a_second_open() {
     let folder = tempfile::tempdir().expect("a folder");
     let open = || CacheFolder::open(folder.path(), 512 << 20);
     let limits = CacheLimits::of_total(64 << 20);
@@ -234,7 +234,7 @@ async fn folder_finds_parts_again_after_a_restart_and_serves_one_at_a_time() {
 }
 
 #[tokio::test]
-async fn folder_with_damaged_files_opens_and_gives_what_is_whole() {
+async fn corrupt_cache_folder_opens_and_falls_back_to_the_store() {
     let folder = tempfile::tempdir().expect("a folder");
     let open = || CacheFolder::open(folder.path(), 512 << 20);
     let limits = CacheLimits::of_total(64 << 20);

@@ -142,7 +142,7 @@ const LIMITS: &[Limit] = &[
 ];
 
 #[test]
-fn limits_hold_what_just_fits_and_refuse_one_more() {
+fn each_document_limit_accepts_its_maximum_and_refuses_one_more() {
     for limit in LIMITS {
         let bound = |size: usize| {
             let mut write = write((limit.rows)(size), limit.types);
@@ -175,7 +175,7 @@ fn limits_hold_what_just_fits_and_refuse_one_more() {
 }
 
 #[test]
-fn schema_beyond_names_and_dimensions_is_refused() {
+fn schema_refuses_invalid_names_types_and_filterable_options() {
     let name = "n".repeat(129);
     for (name, kind, part) in [
         ("", "int", "expected 1 to 128 bytes"),
@@ -220,7 +220,7 @@ fn schema_beyond_names_and_dimensions_is_refused() {
 }
 
 #[test]
-fn ids_of_each_kind_are_kept_whole_and_others_refused() {
+fn valid_ids_are_preserved_and_wrong_kinds_and_duplicates_are_refused() {
     let id_of = |kind: Option<IdKind>, id: Json| {
         let schema = NamespaceSchema {
             id_kind: kind,

@@ -8,7 +8,7 @@ use crate::query::request::{Fold, GroupBy, Subquery};
 use crate::types::Value;
 
 #[test]
-fn aggregate_malformed_is_refused_with_status_and_place() {
+fn malformed_aggregation_is_refused_with_status_and_message() {
     check(
         &[
             (r#"{"aggregate_by":["Count"]}"#, 422, "expected a map"),
@@ -118,7 +118,7 @@ fn aggregate_malformed_is_refused_with_status_and_place() {
 }
 
 #[test]
-fn aggregate_forms_become_typed() {
+fn aggregations_and_group_by_are_parsed() {
     let body = r#"{"aggregate_by":{"n":["Count","id"],"s":["Sum","x"]},"group_by":["g",{"t":["ForEachUnique","tags"]}],"limit":{"total":7},"filters":["x","Gt",1],"consistency":{"level":"eventual"}}"#;
     let body = parse_query(body.as_bytes(), &meter()).expect("valid");
     let [Subquery::Totals(asked)] = body.asked.asks.as_slice() else {
@@ -143,7 +143,7 @@ fn aggregate_forms_become_typed() {
 }
 
 #[test]
-fn aggregate_replies_are_exact_to_the_byte() {
+fn aggregation_responses_encode_to_the_expected_json() {
     let answers = |found| QueryResponse {
         found: vec![found],
         ..QueryResponse::default()

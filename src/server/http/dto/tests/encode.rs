@@ -57,7 +57,7 @@ fn reply() -> Reply {
 }
 
 #[test]
-fn replies_of_several_questions_are_a_list() {
+fn multi_query_response_is_a_list_of_results() {
     let mut scored = reply().rows.remove(0);
     scored.dist = Some(Dist::Score(1.0 / 61.0));
     scored.attributes.clear();
@@ -83,7 +83,7 @@ fn replies_of_several_questions_are_a_list() {
 }
 
 #[test]
-fn reply_that_lacks_segments_says_so() {
+fn degraded_response_lists_the_missing_segments() {
     let mut reply = reply();
     reply.degraded = Some(Degradation {
         segments: vec!["3/0".to_owned(), "9/0".to_owned()],
@@ -96,7 +96,7 @@ fn reply_that_lacks_segments_says_so() {
 }
 
 #[test]
-fn reply_of_a_page_says_where_the_next_one_begins_or_that_there_is_none() {
+fn paged_response_has_a_next_cursor_or_null() {
     let next = Cursor {
         namespace: NamespaceId(Uuid::from_u128(1)),
         seq: WalSeq(4),
@@ -122,7 +122,7 @@ fn reply_of_a_page_says_where_the_next_one_begins_or_that_there_is_none() {
 }
 
 #[test]
-fn reply_is_exact_to_the_byte() {
+fn query_response_encodes_to_the_expected_json() {
     let bytes = encode_query(&reply().into(), AnswerForm::default(), 0).expect("encodes");
     let expected = r#"{"rows":[{"id":18446744073709551615,"$dist":0.1,"at":"2024-03-02T00:00:00.000000000Z","n":-9007199254740993,"tags":["a"],"u":"00000000-0000-0000-0000-000000000001","vector":[0.7,1.0,-2.5e-8]}],"billing":{"billable_logical_bytes_queried":256000000,"billable_logical_bytes_returned":57},"performance":{"cache_hit_ratio":1.0,"cache_temperature":"hot","server_total_ms":1,"query_execution_ms":1,"exhaustive_search_count":1,"approx_namespace_size":1,"as_of_seq":4,"round_trips":0,"store_gets":0,"store_bytes":0,"disk_bytes":0,"memory_bytes":0,"unindexed_rows":1,"segments_searched":0,"segments_pruned":0,"result_cached":false}}"#;
     assert_eq!(String::from_utf8(bytes).expect("UTF-8"), expected);
@@ -147,7 +147,7 @@ fn reply_base64_vector_is_little_endian_f32() {
 }
 
 #[test]
-fn write_reply_has_counts_of_what_was_asked_only() {
+fn write_response_has_counts_only_for_requested_operations() {
     let outcome = WriteOutcome {
         seq: WalSeq(3),
         rows_upserted: Some(0),

@@ -109,7 +109,7 @@ fn writes() -> Vec<String> {
 }
 
 #[test]
-fn write_parsed_takes_no_more_memory_than_was_counted() {
+fn parsed_write_uses_no_more_memory_than_was_charged() {
     for body in writes() {
         let meter = meter();
         let batch = parse_write(body.as_bytes(), &meter).expect("valid");
@@ -128,7 +128,7 @@ fn write_parsed_takes_no_more_memory_than_was_counted() {
 }
 
 #[test]
-fn tree_parsed_takes_no_more_memory_than_was_counted() {
+fn parsed_json_tree_is_charged_at_least_three_times_its_size() {
     let list = |part: &str| format!(r#"{{"filters":["a","In",[{}]]}}"#, many(part, 20_000));
     let names: Vec<String> = (0..20_000).map(|n| format!(r#""{n}":1"#)).collect();
     for body in [
@@ -177,7 +177,7 @@ fn refused(parse: impl Fn(&[u8], &Meter) -> crate::error::Result<()>, bodies: &[
 }
 
 #[test]
-fn body_that_grows_beyond_its_memory_is_too_large() {
+fn body_over_the_memory_limit_once_parsed_is_too_large() {
     let columns: Vec<String> = (0..1_000).map(|n| format!(r#""c{n}":[]"#)).collect();
     let wide: Vec<String> = (0..1_000)
         .map(|n| format!(r#""c{n}":[{}]"#, many("1", 30)))
@@ -261,7 +261,7 @@ fn body_nested_too_deep_is_refused_wherever_it_is() {
 }
 
 #[test]
-fn copy_of_a_body_with_half_a_surrogate_pair_is_counted_while_it_is_read() {
+fn body_copy_for_a_lone_surrogate_counts_against_the_memory_limit() {
     // Nothing else in the body allocates.
     let row = r#"{"upsert_rows":[{"id":1,"t":"\ud83d"}]"#;
     let body = format!("{row}{}}}", " ".repeat(1 << 20));

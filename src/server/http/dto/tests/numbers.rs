@@ -31,7 +31,7 @@ fn first_row(values: &str) -> Vec<RawValue> {
 }
 
 #[test]
-fn floats_written_alone_or_in_a_list_are_the_nearest_to_their_text() {
+fn floats_are_correctly_rounded_alone_and_in_lists() {
     for text in EXACT {
         let expected: f64 = text.parse().expect("a number");
         let values = first_row(&format!(r#""a":{text},"b":[{text}],"c":[{text},null]"#));
@@ -56,7 +56,7 @@ fn floats_written_alone_or_in_a_list_are_the_nearest_to_their_text() {
 }
 
 #[test]
-fn read_of_what_is_no_list_of_plain_numbers_leaves_it_alone() {
+fn fast_path_accepts_only_lists_of_plain_numbers() {
     for text in [
         "1",
         "[]",
@@ -108,7 +108,7 @@ fn written() -> impl Strategy<Value = String> {
 
 proptest! {
     #[test]
-    fn read_of_any_list_equals_reading_number_by_number(texts in vec(written(), 1..40)) {
+    fn fast_path_agrees_with_parsing_each_number(texts in vec(written(), 1..40)) {
         let list = format!("[{}]", texts.join(","));
         prop_assert_eq!(count(&list), Some(texts.len()));
         let integer = |text: &String| text != "-0" && !text.contains(['.', 'e']);

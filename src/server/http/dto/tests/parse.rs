@@ -26,7 +26,7 @@ pub(super) fn check(cases: &[Case<'_>], parse: impl Fn(&[u8]) -> Result<(), Erro
 }
 
 #[test]
-fn write_malformed_is_refused_with_status_and_place() {
+fn malformed_write_is_refused_with_status_and_message() {
     check(
         &[
             ("", 400, "not JSON"),
@@ -244,7 +244,7 @@ fn write_nested_too_deep_is_refused() {
 }
 
 #[test]
-fn schema_malformed_or_of_a_later_version_is_refused() {
+fn malformed_or_unsupported_schema_is_refused() {
     check(
         &[
             ("[]", 422, "expected a map"),
@@ -400,7 +400,7 @@ fn schema_options_turned_off_are_accepted() {
 }
 
 #[test]
-fn schema_of_other_types_and_drops_is_accepted() {
+fn schema_accepts_bytes_f16_i8_and_sparse_types_and_drops() {
     let body = r#"{"b":"bytes","h":"[4]f16","i":{"type":"[4]i8","ann":true},"gone":{"drop":true},"kept":{"type":"int","drop":false},
         "s":{"type":"{}f16","sparse_knn":{"distance_metric":"dot_product"},"filterable":false}}"#;
     let spec = parse_schema_body(body.as_bytes()).expect("valid");
@@ -415,7 +415,7 @@ fn schema_of_other_types_and_drops_is_accepted() {
 }
 
 #[test]
-fn schema_options_of_text_are_kept_and_a_bare_type_turns_them_off() {
+fn regex_and_glob_options_are_parsed_and_a_bare_type_turns_them_off() {
     let body =
         r#"{"a":"string","b":{"type":"string"},"c":{"type":"[]string","regex":true,"glob":false}}"#;
     let spec = parse_schema_body(body.as_bytes()).expect("valid");

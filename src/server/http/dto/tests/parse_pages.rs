@@ -17,7 +17,7 @@ fn text_for(body: &str, cursor: &Cursor) -> String {
 }
 
 #[test]
-fn cursor_and_state_of_the_past_become_typed() {
+fn cursor_and_as_of_are_parsed() {
     let cursor = Cursor {
         namespace: NamespaceId(uuid::Uuid::from_u128(5)),
         seq: WalSeq(70),
@@ -62,7 +62,7 @@ fn cursor_and_state_of_the_past_become_typed() {
 }
 
 #[test]
-fn cursor_and_state_of_the_past_malformed_are_refused_with_status_and_place() {
+fn malformed_cursor_or_as_of_is_refused_with_status_and_message() {
     let first = r#"{"rank_by":["id","asc"],"limit":3,"cursor":true}"#;
     let cursor = Cursor {
         namespace: NamespaceId(uuid::Uuid::from_u128(5)),

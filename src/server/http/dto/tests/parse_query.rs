@@ -8,7 +8,7 @@ use crate::query::request::{Consistency, Include, RankBy};
 use crate::types::document::RawValue;
 
 #[test]
-fn query_malformed_is_refused_with_status_and_place() {
+fn malformed_query_is_refused_with_status_and_message() {
     check(
         &[
             ("x", 400, "not JSON"),
@@ -171,7 +171,7 @@ fn query_malformed_is_refused_with_status_and_place() {
 }
 
 #[test]
-fn query_forms_become_typed() {
+fn vector_and_ordered_queries_are_parsed() {
     let body = r#"{"rank_by":["v","ANN",[1,2.5]],"limit":{"total":3},"offset":1,"include_attributes":["id","a","a"],
         "vector_encoding":"base64","consistency":{"level":"eventual"},"distance_metric":"dot_product"}"#;
     let (query, encoding) = parse_query(body.as_bytes()).expect("valid");
@@ -209,7 +209,7 @@ fn query_forms_become_typed() {
 }
 
 #[test]
-fn query_plan_is_one_of_the_plans_there_are() {
+fn query_plan_accepts_only_known_plan_names() {
     let plan = |value: &str| {
         let body = format!(r#"{{"rank_by":["id","asc"],"limit":1,"plan":{value}}}"#);
         query::parse_query(body.as_bytes(), &meter()).map(|query| query.asked.plan)
@@ -225,7 +225,7 @@ fn query_plan_is_one_of_the_plans_there_are() {
 }
 
 #[test]
-fn query_target_recall_is_a_share_below_all() {
+fn query_target_recall_must_be_at_least_half_and_below_one() {
     let target = |value: &str| {
         let body = format!(r#"{{"rank_by":["id","asc"],"limit":1,"target_recall":{value}}}"#);
         query::parse_query(body.as_bytes(), &meter()).map(|query| query.asked.target_recall)
@@ -240,7 +240,7 @@ fn query_target_recall_is_a_share_below_all() {
 }
 
 #[test]
-fn query_allow_degraded_is_a_boolean_and_off_unless_asked_for() {
+fn query_allow_degraded_is_a_boolean_and_defaults_to_false() {
     let flag = |field: &str| {
         let body = format!(r#"{{"filters":["a","Eq",1],"limit":1{field}}}"#);
         parse_query(body.as_bytes()).map(|(query, _)| query.allow_degraded)

@@ -11,7 +11,7 @@ fn rank_of(rank: &str) -> RankBy {
 }
 
 #[test]
-fn rank_expressions_become_typed() {
+fn rank_expressions_are_parsed() {
     let attribute = |name: &str| ScoreExpr::Attribute(name.to_owned());
     let curve = |midpoint, is_duration, exponent| Curve {
         midpoint,
@@ -134,7 +134,7 @@ fn durations_of_every_unit_are_milliseconds() {
 }
 
 #[test]
-fn ranks_and_computed_attributes_malformed_are_refused_with_status_and_place() {
+fn malformed_rank_computed_attribute_or_limit_per_is_refused() {
     let rank = |rank: &str| format!(r#"{{"limit":1,"rank_by":{rank}}}"#);
     let computed =
         |expr: &str| format!(r#"{{"limit":1,"rank_by":["id","asc"],"compute_attributes":{expr}}}"#);
@@ -265,7 +265,7 @@ fn ranks_and_computed_attributes_malformed_are_refused_with_status_and_place() {
 }
 
 #[test]
-fn limits_of_rows_alike_and_computed_values_become_typed() {
+fn limit_per_and_computed_attributes_are_parsed() {
     let body = r#"{"rank_by":["id","asc"],"limit":{"total":5,"per":{"attributes":["a","b","a"],"limit":2}},
         "compute_attributes":{"s":["a","Eq",1],"d":["v","VectorDist",[1,2]]}}"#;
     let (query, _) = parse_query(body.as_bytes()).expect("valid");
@@ -291,7 +291,7 @@ fn questions_of(body: &str) -> crate::error::Result<(usize, Option<Fuse>)> {
 const Q: &str = r#"{"rank_by":["id","asc"],"limit":3},{"rank_by":["id","desc"],"limit":7}"#;
 
 #[test]
-fn several_questions_and_their_fusion_become_typed() {
+fn multi_query_and_rank_fusion_are_parsed() {
     let of = |rest: &str| {
         let body = format!(r#"{{"queries":[{Q}]{rest}}}"#);
         questions_of(&body).expect(rest)
@@ -322,7 +322,7 @@ fn several_questions_and_their_fusion_become_typed() {
 }
 
 #[test]
-fn several_questions_malformed_are_refused_with_status_and_place() {
+fn malformed_multi_query_is_refused_with_status_and_message() {
     let with = |rest: &str| format!(r#"{{"queries":[{Q}]{rest}}}"#);
     let of = |queries: &str| format!(r#"{{"queries":{queries}}}"#);
     let one = r#"{"rank_by":["id","asc"],"limit":3}"#;

@@ -85,7 +85,7 @@ fn partial(joint: &JointIndex, filters: &[Vec<u64>]) -> JointIndex {
 
 /// Three indexes share a distribution; the last also has rows from a second one.
 #[test]
-fn joined_indexes_are_searched_as_one_and_find_what_each_has() {
+fn joined_index_needs_fewer_probes_and_keeps_recall() {
     for metric in DistanceMetric::ALL {
         let Sample {
             vectors, queries, ..
@@ -148,7 +148,7 @@ fn joined_indexes_are_searched_as_one_and_find_what_each_has() {
 
 /// The first round determines how many more clusters a query needs.
 #[test]
-fn search_in_memory_looks_into_fewer_clusters_and_keeps_the_target_recall() {
+fn in_memory_search_scans_fewer_bytes_and_keeps_the_target_recall() {
     // A clump that is many times as large as a cluster.
     let vectors = clumps(ROWS, DIMS, 1, 5);
     for metric in [Cosine, EuclideanSquared] {
@@ -314,7 +314,7 @@ fn joined_indexes_with_one_enormous_vector_find_the_nearest_rows() {
 
 /// Simulates a restart, with and without new rows.
 #[test]
-fn clusters_of_joined_rows_are_taken_over_and_new_rows_go_into_them() {
+fn joined_index_reuses_saved_clusters_and_assigns_new_rows() {
     let Sample {
         vectors, queries, ..
     } = sample(EuclideanSquared);

@@ -28,7 +28,7 @@ fn pick(made: &TestIndex, query: &[f32], most: usize, filter: &[u64]) -> Vec<Can
 }
 
 #[test]
-fn rows_picked_by_their_slots_are_those_that_scans_find() {
+fn search_by_row_position_nearly_matches_a_filtered_scan() {
     let Sample { queries, made, .. } = sample(EuclideanSquared);
     let near = |row: usize| row < ROWS / 50;
     let spread = |row: usize| (row * 2_654_435_761).is_multiple_of(40);
