@@ -265,7 +265,9 @@ impl Link {
                 Err(lost(name, key))
             }
         };
-        sleep_ms(after_ms).await;
+        let delays = *self.world.delays.lock();
+        let delay = delays.iter().find(|(part, _)| key.contains(part));
+        sleep_ms(after_ms + delay.map_or(0, |(_, ms)| *ms)).await;
         self.pass().await;
         outcome
     }

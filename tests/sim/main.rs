@@ -34,6 +34,7 @@ mod world;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
@@ -144,11 +145,11 @@ fn seeds_asked(usual: SeedCounts) -> Range<u64> {
     }
 }
 
-fn report(test: &str, seed: u64, outcome: &Outcome) -> String {
+fn report(test: &str, seed: u64, violations: &[String]) -> String {
     format!(
         "seed {seed}: {} violations\n  {}\nreplay: ELACSYM_TEST_SEED={seed} cargo test --test sim {test} -- --nocapture",
-        outcome.violations.len(),
-        outcome.violations.join("\n  ")
+        violations.len(),
+        violations.join("\n  ")
     )
 }
 
@@ -171,7 +172,7 @@ fn run_seeds(
         assert!(
             outcome.violations.is_empty(),
             "{}",
-            report(test, seed, &outcome)
+            report(test, seed, &outcome.violations)
         );
         return outcome.counts;
     }
@@ -188,14 +189,22 @@ fn run_seeds(
                     if seed >= seeds.end || failures.lock().len() >= 5 {
                         return;
                     }
-                    let outcome = simulate(seed, false);
+                    let Ok(outcome) = catch_unwind(AssertUnwindSafe(|| simulate(seed, false)))
+                    else {
+                        failures
+                            .lock()
+                            .push(report(test, seed, &["a panic".to_owned()]));
+                        continue;
+                    };
                     virtual_ms.fetch_add(outcome.virtual_ms, Ordering::SeqCst);
                     let mut totals = totals.lock();
                     for (what, n) in &outcome.counts {
                         *totals.entry(what).or_default() += n;
                     }
                     if !outcome.violations.is_empty() {
-                        failures.lock().push(report(test, seed, &outcome));
+                        failures
+                            .lock()
+                            .push(report(test, seed, &outcome.violations));
                     }
                 }
             });

@@ -11,6 +11,9 @@ use xxhash_rust::xxh3::Xxh3;
 use crate::random::Random;
 use crate::trap::Trap;
 
+/// Parts of keys, each with the milliseconds by which the answers to their writes are late. Other requests overtake them.
+pub(crate) type Delays = &'static [(&'static str, u64)];
+
 /// Wall time at which every simulation begins, milliseconds.
 const BEGAN_AT_MS: i64 = 1_700_000_000_000;
 
@@ -28,6 +31,7 @@ pub(crate) struct World {
     /// Violations detected during the run.
     alarms: Mutex<Vec<String>>,
     pub(crate) trap: Mutex<Option<Trap>>,
+    pub(crate) delays: Mutex<Delays>,
 }
 
 struct Trace {
@@ -64,6 +68,7 @@ impl World {
             network: Tasks::default(),
             alarms: Mutex::default(),
             trap: Mutex::default(),
+            delays: Mutex::default(),
         }
     }
 

@@ -103,17 +103,23 @@ impl Simulation {
         } else {
             OPERATOR
         };
-        let mut cursor = Value::Null;
+        let (mut cursor, mut filter) = (Value::Null, selection.filter());
         loop {
-            let page = json!({"since": consumer.since, "filters": selection.filter(), "cursor": cursor,
+            let page = json!({"since": consumer.since, "filters": filter, "cursor": cursor,
                 "include_attributes": true, "limit": 2});
             let request = Request::query(&consumer.name, &page);
             let response = self.any_server().send(secret, request).await;
             self.world.note(format_args!("FEED {page} {response:?}"));
             let may_be_invalid =
                 |model: &super::Model| !selection.is_valid_in(&model.namespaces[&consumer.name]);
-            if response.status == 400 && self.possible.iter().any(may_be_invalid) {
-                return Ok(());
+            if response.status == 400
+                && !filter.is_null()
+                && self.possible.iter().any(may_be_invalid)
+            {
+                // So a later poll starts at a state in which its filter has no meaning.
+                self.world.count("feed filtered by its consumer");
+                filter = Value::Null;
+                continue;
             }
             let may_be_gone = consumer.identity != namespace.identity || !self.keeps_history();
             if response.status == 410 && may_be_gone && consumer.since["seq"] != 0 {
@@ -125,7 +131,9 @@ impl Simulation {
             for row in body["rows"].as_array().ok_or("no rows")? {
                 self.world.count("feed change");
                 let (id, fields) = parse_row(row);
-                if row["$change"] == "left" {
+                let is_unwanted =
+                    filter != selection.filter() && selection.select(fields.clone()).is_none();
+                if row["$change"] == "left" || is_unwanted {
                     consumer.copy.remove(&id);
                 } else {
                     consumer.copy.insert(id, fields);

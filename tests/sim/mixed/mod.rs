@@ -50,7 +50,7 @@ const ROUND_MS: u64 = 1_200_000;
 pub(crate) const ABANDONED: &str = "run abandoned";
 
 /// Events that must occur in a default run.
-pub(crate) const EVENTS: [&str; 31] = [
+pub(crate) const EVENTS: [&str; 33] = [
     "write",
     "batch",
     "bulk load",
@@ -82,6 +82,8 @@ pub(crate) const EVENTS: [&str; 31] = [
     "snapshot read after its namespace",
     "kill",
     "stall",
+    "slow writes",
+    "feed filtered by its consumer",
 ];
 
 /// A violation, or the failure of a request on a calm network.

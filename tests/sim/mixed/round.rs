@@ -56,6 +56,10 @@ impl Simulation {
                 is_sent,
             });
         }
+        if let Fault::Slow(delays) = plan.fault {
+            self.world.count("slow writes");
+            *self.world.delays.lock() = delays;
+        }
         let stall = async {
             if let Fault::Stall { after_ms } = plan.fault {
                 sleep_ms(after_ms).await;
@@ -67,6 +71,7 @@ impl Simulation {
         let clients = plan.clients.iter().map(|client| self.run_client(client));
         let (events, ()) = futures::join!(futures::future::join_all(clients), stall);
         self.world.set_stormy(false);
+        *self.world.delays.lock() = &[];
         sleep_ms(SETTLE_MS).await;
         if matches!(plan.fault, Fault::Kill { .. }) && self.world.trap.lock().take().is_none() {
             self.world.count("kill");

@@ -7,11 +7,16 @@ use std::collections::BTreeMap;
 use super::call::{Action, Call, Key, Mark, OnConflict, Route};
 use super::model::{Model, Moment};
 use crate::random::Random;
+use crate::world::Delays;
 
 const WRITERS: [&str; 2] = ["ann", "bob"];
 /// Few ids, so that writes collide.
 const IDS: u64 = 4;
 const NAMESPACES_MAX: usize = 3;
+/// A flush then takes long enough for writes to arrive, and returns only after the compaction that it causes.
+const SLOW_FLUSH: Delays = &[("/seg/", 1_500), ("/manifest/", 4_000)];
+/// Creates within which a merge has flushed its branch, written to its source and moved its base.
+const MERGE_CREATES: u64 = 16;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Kind {
@@ -23,7 +28,7 @@ enum Kind {
     Maintenance,
     Fork,
     Merge,
-    /// A merge stalls, while the branch changes and another server merges it.
+    /// A merge stalls or dies, while the branch changes again and another server merges it.
     MergeRace,
     Undo,
     Checkpoint,
@@ -48,7 +53,7 @@ const KINDS: [Kind; 13] = [
     Kind::Access,
 ];
 
-/// The fault of the first server.
+/// The fault of a round. Kills and stalls strike the first server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Fault {
     None,
@@ -60,6 +65,7 @@ pub(super) enum Fault {
     Stall {
         after_ms: u64,
     },
+    Slow(Delays),
 }
 
 /// A series of calls, which ends at the first failure.
@@ -144,6 +150,7 @@ impl Workload {
             2 => Fault::Stall {
                 after_ms: random.below(400),
             },
+            3 => Fault::Slow(random.pick(&[&SLOW_FLUSH[..1], &SLOW_FLUSH[1..]])),
             _ => Fault::None,
         };
         let mut draw = Draw {
@@ -368,12 +375,24 @@ impl Draw<'_> {
         let (write, first, second) = (self.write(), merge(self.random), merge(self.random));
         self.name.clone_from(&source);
         if is_race {
-            self.stall();
-            self.exposed(first);
-            let calls = vec![self.call(&branch, write), self.call(&source, second)];
+            let longest_ms = self.random.pick(&[80, 1_000]);
+            let stall = Fault::Stall {
+                after_ms: 2_000 + self.random.below(longest_ms),
+            };
+            let kill = Fault::Kill {
+                nth_create: self.random.between(MERGE_CREATES / 4, MERGE_CREATES) as usize,
+                is_sent: self.random.below(2) == 0,
+            };
+            self.plan.fault = self.random.pick(&[stall, kill]);
+            let (key, ids) = (self.any_key(), self.ids());
+            let [before, after] = [ids.clone(), ids].map(|ids| self.upserts(key, Route::Rows, ids));
+            let after = self.random.pick(&[after.clone(), after, write]);
+            self.client(1, 0, &branch, vec![before]);
+            self.client(0, 2_000, &source, vec![first]);
+            let calls = vec![self.call(&branch, after), self.call(&source, second)];
             self.plan.clients.push(Client {
                 server: 1,
-                delay_ms: 1_000,
+                delay_ms: 4_000,
                 calls,
             });
         } else {
@@ -427,16 +446,20 @@ impl Draw<'_> {
         let before = self.write();
         self.client(0, 0, &self.name.clone(), vec![before, action]);
         let writes = vec![self.write(), self.write(), self.write()];
-        if self.random.below(2) == 0 {
-            self.anywhere(writes);
-            return self.anywhere(vec![Action::Compact]);
-        }
-        // The other server does all that during a stall, which leaves unflushed writes from before a compaction.
-        // Both clients first wait out the stalled server's claim, or else its flush would take in all their writes.
-        self.stall();
-        for actions in [writes, vec![self.write(), Action::Compact]] {
-            let actions = [vec![Action::Flush], actions].concat();
-            self.client(1, 1_000, &self.name.clone(), actions);
+        match self.random.below(3) {
+            0 => {
+                self.anywhere(writes);
+                self.anywhere(vec![Action::Compact]);
+            }
+            1 => {
+                self.stall();
+                self.client(1, 1_000, &self.name.clone(), writes);
+                self.client(1, 1_000, &self.name.clone(), vec![Action::Compact]);
+            }
+            _ => {
+                self.plan.fault = Fault::Slow(SLOW_FLUSH);
+                self.client(0, 1_000, &self.name.clone(), writes);
+            }
         }
     }
 
