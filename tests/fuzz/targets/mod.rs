@@ -40,21 +40,26 @@ pub(crate) const TARGETS: [Target; 11] = [
 
 const QUERY: &str = "/v2/namespaces/t/query";
 const OK: Status = 200;
+/// Under libFuzzer, one upload in this many is loaded after its preview.
+const LOAD_DIVISOR: u64 = 31;
 
-/// A server without keys, and one that takes tokens. Queries change neither.
+/// A server without keys, and one that takes tokens. Queries and previews change neither.
 static OPEN: LazyLock<Server> = LazyLock::new(|| Server::new(false).with_documents(&[]));
 static GUARDED: LazyLock<Server> = LazyLock::new(|| {
     let bearer = format!("Bearer {}", sign(seeds::WRITER.as_bytes()));
     Server::new(true).with_documents(&[("authorization", bearer.as_bytes())])
 });
 
-/// Loads a file into a new server.
+/// Previews a file, and may also load it into a new server.
 fn upload(parameters: &str, headers: &[(&str, &[u8])], file: &[u8]) -> bool {
-    Server::new(false).post(
-        &format!("/v1/namespaces/t/bulk?{parameters}"),
-        headers,
-        file,
-    ) == OK
+    let path = format!("/v1/namespaces/new/bulk?{parameters}");
+    let previewed = OPEN.post(&format!("{path}&dry_run=true"), headers, file);
+    // A new server takes far longer than a preview.
+    let sum: u64 = file.iter().copied().map(u64::from).sum();
+    if cfg!(test) || sum.is_multiple_of(LOAD_DIVISOR) {
+        return Server::new(false).post(&path, headers, file) == OK;
+    }
+    previewed == OK
 }
 
 /// Options of a load, chosen by the length so that the input remains an ordinary file.
@@ -63,9 +68,8 @@ fn options(file: &[u8]) -> &'static str {
         "on_error=abort",
         "on_error=skip",
         "number_rows=true",
-        "dry_run=true",
         "nested=true",
-    ][file.len() % 5]
+    ][file.len() % 4]
 }
 
 fn csv(file: &[u8]) -> bool {
@@ -96,11 +100,7 @@ fn compressed(file: &[u8]) -> bool {
     } else {
         b"zstd"
     };
-    upload(
-        "format=csv&dry_run=true",
-        &[("content-encoding", encoding)],
-        file,
-    )
+    upload("format=csv", &[("content-encoding", encoding)], file)
 }
 
 fn filter(text: &[u8]) -> bool {
