@@ -16,7 +16,7 @@ const SKIPPED: &[&str] = &[
     "LICENSE",
 ];
 
-/// Reads all text files of the repository.
+/// Reads all text files of the repository. Pictures count as empty ones, so that pages can link to them.
 pub(crate) fn read() -> Tree {
     // Cargo runs tests in the package root, wherever the binary was built.
     let root = Path::new(".");
@@ -30,7 +30,13 @@ pub(crate) fn read() -> Tree {
             }
             if path.is_dir() {
                 folders.push(path);
-            } else if let Ok(text) = std::fs::read_to_string(&path) {
+                continue;
+            }
+            let is_picture = path.extension().is_some_and(|ending| ending == "png");
+            if let Some(text) = std::fs::read_to_string(&path)
+                .ok()
+                .or(is_picture.then(String::new))
+            {
                 let inner = path.strip_prefix(root).expect("a path below the root");
                 files.insert(inner.to_string_lossy().into_owned(), text);
             }
