@@ -102,3 +102,25 @@ pub(super) fn explain(
     }
     Some(states.into_iter().map(|(_, model)| model).collect())
 }
+
+/// Returns the states for a merge that was refused while another had read its branch but not yet written. No single order
+/// explains that, so the refusal must hold without the other merge, and the remaining events without the refused one.
+pub(super) fn explain_beside_refused_merge(
+    before: &[Model],
+    events: &[Event],
+    moment: Moment,
+) -> Option<BTreeSet<Model>> {
+    let mut merges = events
+        .iter()
+        .filter(|event| matches!(event.call.action, Action::Merge { .. }));
+    let is_refused = |event: &&Event| event.response.as_ref().is_some_and(|one| one.status == 409);
+    let refused = merges.clone().find(is_refused)?;
+    let running =
+        merges.find(|other| other.began < refused.began && refused.began < other.ended)?;
+    let without = |left_out: &Event| {
+        let others = events.iter().filter(|event| event.began != left_out.began);
+        explain(before, &Vec::from_iter(others.cloned()), moment)
+    };
+    without(running).filter(|states| !states.is_empty())?;
+    without(refused)
+}

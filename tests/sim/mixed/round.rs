@@ -11,7 +11,7 @@ use elacsym::types::document::{Document, RawValue, WriteBatch};
 use super::call::{Action, Call, Edit, Key, Route};
 use super::draw::{Client, Fault, Plan};
 use super::judge::{self, Event};
-use super::model::Moment;
+use super::model::{Model, Moment};
 use super::server::{OPERATOR, Response, Server};
 use super::{ROUND_MS, Simulation, Verdict};
 use crate::trap::Trap;
@@ -97,9 +97,12 @@ impl Simulation {
             self.possible.clear();
             return Ok(());
         };
-        let (possible, others): (Vec<_>, Vec<_>) = candidates
-            .into_iter()
-            .partition(|model| scope.expected(model, moment) == found);
+        let fits = |model: &Model| scope.expected(model, moment) == found;
+        let (mut possible, others): (Vec<_>, Vec<_>) = candidates.into_iter().partition(fits);
+        if possible.is_empty() {
+            let states = judge::explain_beside_refused_merge(&self.possible, events, moment);
+            possible.extend(states.into_iter().flatten().filter(fits));
+        }
         if possible.is_empty() {
             let expected: BTreeSet<String> = others
                 .iter()
