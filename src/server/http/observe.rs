@@ -90,31 +90,10 @@ impl RequestInfo {
 
     /// Whether a cancelled request may have taken effect.
     fn changes(&self) -> bool {
-        if self.method.is_safe() {
-            return false;
-        }
-        self.permission == Permission::Operator
-            || matches!(
-                self.route,
-                NAMESPACE
-                    | SCHEMA
-                    | METADATA_V1
-                    | COMPACTION
-                    | UNDELETE
-                    | DOCUMENT
-                    | SOFT_DELETE
-                    | RESTORE
-                    | TTL
-                    | BATCH
-                    | EXPIRE
-                    | EXPORT_PAGES
-                    | VS_UPSERT
-                    | VS_BATCH_UPSERT
-                    | VS_BATCH
-                    | VS_DELETE
-                    | VS_SOFT_DELETE
-                    | VS_RESTORE
-            )
+        // Flushes and compactions change no result, and can be repeated at will.
+        !self.method.is_safe()
+            && self.permission.exceeds_reading()
+            && !matches!(self.route, FLUSH | COMPACT | VS_COMPACT)
     }
 
     fn timed_out(&self, limit_ms: u64) -> Error {
@@ -289,16 +268,33 @@ mod tests {
             (Method::POST, UNDELETE, OutcomeUnknown),
             (Method::PATCH, METADATA_V1, OutcomeUnknown),
             (Method::PUT, COMPACTION, OutcomeUnknown),
+            (Method::POST, SNAPSHOTS, OutcomeUnknown),
+            (Method::DELETE, SNAPSHOT, OutcomeUnknown),
+            (Method::POST, SNAPSHOT_RESTORE, OutcomeUnknown),
+            (Method::POST, BACKUPS, OutcomeUnknown),
+            (Method::DELETE, BACKUP, OutcomeUnknown),
+            (Method::POST, BACKUP_RESTORE, OutcomeUnknown),
+            (Method::POST, ASYNC, OutcomeUnknown),
+            (Method::POST, MERGE, OutcomeUnknown),
+            (Method::POST, UNDO, OutcomeUnknown),
+            (Method::POST, VS_UPSERT, OutcomeUnknown),
+            (Method::POST, KEYS, OutcomeUnknown),
+            (Method::POST, FLUSH, Unavailable),
+            (Method::POST, ESTIMATE, Unavailable),
+            (Method::POST, VS_QUERY, Unavailable),
             (Method::POST, QUERY, Unavailable),
             (Method::GET, SCHEMA, Unavailable),
             (Method::GET, METADATA_V1, Unavailable),
             (Method::HEAD, COMPACTION, Unavailable),
         ] {
+            let served = routes_of(route).iter().find(|served| {
+                served.method == method || (served.method.is_safe() && method.is_safe())
+            });
             let request = RequestInfo {
                 request_id: String::new(),
                 method: method.clone(),
                 route,
-                permission: Permission::Key,
+                permission: served.expect("a route").permission,
                 namespace: String::new(),
                 caller: CallerName::default(),
                 span: Span::default(),

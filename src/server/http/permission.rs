@@ -38,6 +38,15 @@ pub(super) enum Action {
 }
 
 impl Permission {
+    /// Whether it needs more than the role `read`.
+    pub(super) fn exceeds_reading(self) -> bool {
+        match self {
+            Self::Public | Self::Key => false,
+            Self::InPath(action) | Self::InBody(action) => action.role() != Role::Read,
+            Self::Owner | Self::Operator => true,
+        }
+    }
+
     /// Whether calls are written to the audit log.
     pub(super) fn is_administrative(self) -> bool {
         match self {
