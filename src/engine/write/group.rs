@@ -497,11 +497,18 @@ pub(super) fn outcomes(dispositions: Vec<Disposition>, seq: WalSeq) -> Outcomes 
             | Disposition::Deferred => None,
         })
         .collect();
+    let first_applied = applied.iter().position(Option::is_some);
     dispositions
         .into_iter()
         .enumerate()
         .map(|(position, disposition)| match disposition {
             Disposition::Refused(error) => Some(Err(error)),
+            // It has seen the earlier requests of this commit.
+            Disposition::Unchanged(outcome)
+                if first_applied.is_some_and(|first| first < position) =>
+            {
+                Some(Ok(WriteOutcome { seq, ..outcome }))
+            }
             Disposition::Unchanged(outcome) | Disposition::Repeats(outcome) => Some(Ok(outcome)),
             Disposition::Applies(_) => Some(settled(&applied, position)),
             Disposition::RepeatsInGroup(first) => Some(settled(&applied, first)),

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use arrow_array::ArrayRef;
 
 use super::gather::GroupInputs;
-use super::group::{Commit, Disposition, evaluate};
+use super::group::{Commit, Disposition, evaluate, outcomes};
 use crate::error::ErrorKind;
 use crate::lsm::entry::Id16;
 use crate::lsm::{Entry, Rotation, State, Tail};
 use crate::namespace::WriteRequest;
 use crate::rows;
-use crate::types::document::{Document, RawValue, WriteBatch};
-use crate::types::{DocId, IdKind, NamespaceSchema};
+use crate::types::document::{Document, RawValue, WriteBatch, WriteOutcome};
+use crate::types::{DocId, IdKind, NamespaceSchema, WalSeq};
 
 fn patch(id: i64) -> WriteRequest {
     let patch = Document {
@@ -60,6 +60,25 @@ fn patch_over_the_read_budget_is_too_large_if_first_in_its_group_else_retryable(
     for error in [first, third] {
         assert!(error.message().contains("4711 bytes"), "{error}");
     }
+}
+
+#[test]
+fn request_that_writes_nothing_reports_a_position_with_the_writes_that_it_saw() {
+    let at = |seq| WriteOutcome {
+        seq: WalSeq(seq),
+        ..WriteOutcome::default()
+    };
+    let dispositions = vec![
+        Disposition::Unchanged(at(25)),
+        Disposition::Applies(at(0)),
+        Disposition::Unchanged(at(25)),
+        Disposition::Repeats(at(7)),
+    ];
+    let answered = outcomes(dispositions, WalSeq(26)).into_iter().flatten();
+    let positions: Vec<u64> = answered
+        .map(|outcome| outcome.expect("an outcome").seq.0)
+        .collect();
+    assert_eq!(positions, [25, 26, 26, 7]);
 }
 
 /// A request that upserts some ids and deletes others, sent with a key.
