@@ -51,6 +51,12 @@ pub(super) fn steps() -> Vec<Step> {
             json!({"since": {"seq": 2}}),
         ),
         write("journal", json!({"schema": {"n": "float"}})),
+        // Or else the branch would raise the level beside its other work, and draw its random numbers in any order.
+        step(
+            "POST",
+            "/v1/namespaces/journal/snapshots",
+            json!({"name": "widened"}),
+        ),
         write("draft", json!({"branch_from_namespace": "journal"})),
         write(
             "draft",
