@@ -14,7 +14,7 @@ const SCREENS = {
 };
 
 for (const [screen, options] of Object.entries(SCREENS)) {
-  test(`every page and dialog passes the audit: ${screen}`, async (t) => {
+  test(`every page and dialog passes the accessibility audit: ${screen}`, async (t) => {
     const page = await visit(t, await serve(t), "/", options);
     async function check(name, ...steps) {
       for (const step of steps) await click(page, step);

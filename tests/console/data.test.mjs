@@ -82,7 +82,7 @@ test("a file without ids is numbered on request, a type is corrected, and bad ro
   );
 });
 
-test("a file that cannot be imported names the cause", async (t) => {
+test("a failed import preview shows the cause", async (t) => {
   const page = await visit(t, await serve(t, {}, []));
   for (const [name, content, cause] of [
     ["sheet.xlsx", "PK", /Save a spreadsheet as CSV/],
@@ -97,7 +97,7 @@ test("a file that cannot be imported names the cause", async (t) => {
   }
 });
 
-test("a large file is previewed by its start and imported with progress", async (t) => {
+test("a large file is imported with a progress bar", async (t) => {
   const server = await serve(t, {}, []);
   const page = await visit(t, server, "/console#/data");
   await page.locator("[type=file]").evaluate((input) => {

@@ -12,7 +12,7 @@ import { audit, call, click, documents, serve, settled, texts, tick, type, visit
 const WEB = new URL("../../src/server/http/console/web/", import.meta.url);
 const FILES = readdirSync(WEB, { recursive: true }).filter((path) => /\.(js|css|svg)$/.test(path));
 
-test("the health page follows the metrics, and draws the log, a flush and a merge", async (t) => {
+test("the health page follows the metrics, and draws the log, a flush and a compaction", async (t) => {
   const server = await serve(t);
   const page = await visit(t, server, "/console#/health");
   const tile = (name) => page.locator(".tiles li").filter({ has: page.getByRole("heading", { name, exact: true }) });
@@ -38,7 +38,7 @@ test("the health page follows the metrics, and draws the log, a flush and a merg
   await audit(page, "health");
 });
 
-test("quantiles are interpolated, and counters survive a restart", async (t) => {
+test("quantiles are interpolated, and counter increases allow for resets", async (t) => {
   const page = await visit(t, await serve(t, {}, []));
   const found = await page.evaluate(async () => {
     const { increase, parseScrape, quantile, sum } = await import("/console/health/metrics.js");
@@ -62,7 +62,7 @@ test("quantiles are interpolated, and counters survive a restart", async (t) => 
   assert.deepEqual(found, [[0.5, 2, 3], Number.NaN, 4, 2]);
 });
 
-test("the reference finds operations by their fields, and its examples are accepted", async (t) => {
+test("the API reference finds operations by their fields, and its examples are accepted", async (t) => {
   const server = await serve(t);
   const page = await visit(t, server, "/docs");
   await call(server, "POST", "/v2/namespaces/scratch", { upsert_rows: [{ id: 1, title: "Moby-Dick" }] });
@@ -110,7 +110,7 @@ test("all files are served, and take less than 150 kB compressed", async (t) => 
   assert.ok(bytes < 150_000);
 });
 
-test("every message is used", () => {
+test("every locale message is used", () => {
   const read = (path) => readFileSync(new URL(path, WEB), "utf8");
   const code = FILES.filter((path) => !path.startsWith("locales"))
     .map(read)

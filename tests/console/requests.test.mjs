@@ -65,7 +65,7 @@ async function runCopies(scope, label, check, parse = JSON.parse) {
 
 const rowsOf = (reply) => reply.rows ?? reply.results[0].rows;
 
-test("searches, counts, facets, explanations and the map", async (t) => {
+test("copied requests reproduce searches, counts, facets, explanations and the map", async (t) => {
   const server = await serve(t, LOCKED);
   await call(server, "POST", "/v1/namespaces/tate/flush");
   const page = await visit(t, server);
@@ -129,7 +129,7 @@ test("searches, counts, facets, explanations and the map", async (t) => {
   );
 });
 
-test("imports, documents and namespaces", async (t) => {
+test("copied requests reproduce imports and changes to documents and namespaces", async (t) => {
   const server = await serve(t, {}, []);
   const page = await visit(t, server);
   const [name, content] = ["-it's [1] $HOME.csv", "id,name\n18446744073709551615,a\n"];
@@ -171,7 +171,7 @@ test("imports, documents and namespaces", async (t) => {
   }
 });
 
-test("health, maintenance and the reference", async (t) => {
+test("copied requests reproduce health, maintenance and API reference calls", async (t) => {
   const page = await visit(t, await serve(t), "/console#/health");
   await runCopies(
     page,

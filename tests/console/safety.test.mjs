@@ -27,7 +27,7 @@ import {
 
 const MARKUP = `<img src=x onerror="document.title='run'"><script>document.title='run'</script><u>whale</u>`;
 
-test("a wrong key is named, and the right one stays in its tab", async (t) => {
+test("a wrong key is reported, and a valid one is kept only for the tab", async (t) => {
   const server = await serve(t, LOCKED);
   const page = await visit(t, server);
   await signIn(page, "wrong");
@@ -46,7 +46,7 @@ test("a wrong key is named, and the right one stays in its tab", async (t) => {
   assert.equal((await server.send("GET", "/console/v1/namespaces")).status, 401, "read as a region prefix");
 });
 
-test("markup stays text, Arabic runs right to left, and a megabyte is cut to its match", async (t) => {
+test("markup is escaped, Arabic runs right to left, and a huge value is cut to its match", async (t) => {
   const server = await serve(t, {}, []);
   const megabyte = `${"🌊 lorem ipsum ".repeat(62_000)}whale ${"x".repeat(5000)}`;
   const upsert_rows = [
@@ -119,7 +119,7 @@ test("a picture on another host loads after consent, without the key or a referr
   await audit(page, "pictures");
 });
 
-test("a server that stops is reported, and the page goes on when it is back", async (t) => {
+test("a stopped server is reported, and the page recovers after a restart", async (t) => {
   const server = await serve(t);
   const page = await visit(t, server);
   const dialog = await drop(page, "late.csv", "id,name\n1,a\n");
@@ -160,7 +160,7 @@ test("a read-only console offers no change", async (t) => {
   assert.match(await alerts(await drop(page, "a.csv", "id\n1\n")), /read-only/);
 });
 
-test("a console that is off names its setting", async (t) => {
+test("a disabled console is a 404 that names its setting", async (t) => {
   const server = await serve(t, { ELACSYM_SERVER__CONSOLE: "off" }, []);
   for (const path of ["/console", "/docs", "/console/app.js"]) {
     const { status, text } = await server.send("GET", path);

@@ -32,7 +32,7 @@ async function assertPartsAddUp(page, name) {
   assert.ok(Math.abs(parts.reduce((a, b) => a + b) / score - 1) < 1e-3, `${parts} against ${score}`);
 }
 
-test("the address opens the demo, and typing searches it, the same in the log, after a flush and after a merge", async (t) => {
+test("search as you type shows the same demo results before and after flush and compaction", async (t) => {
   const server = await serve(t);
   const page = await visit(t, server);
   assert.equal(await hitCount(page), 2000);
@@ -51,7 +51,7 @@ test("the address opens the demo, and typing searches it, the same in the log, a
   }
 });
 
-test("nothing that is typed is an error", async (t) => {
+test("no search input causes an error", async (t) => {
   const page = await visit(t, await serve(t));
   for (const sort of ["Best match", "id, descending"]) {
     await choose(page, "Sort", sort);
@@ -62,7 +62,7 @@ test("nothing that is typed is an error", async (t) => {
   }
 });
 
-test("facets, sliders, order and pages select what a scan of all documents selects", async (t) => {
+test("facets, sliders, sorting and pages match a full scan", async (t) => {
   const server = await serve(t);
   const page = await visit(t, server);
   await tick(page, /^painting/);
@@ -96,7 +96,7 @@ test("facets, sliders, order and pages select what a scan of all documents selec
   assert.deepEqual(await texts(page, '[aria-label="subject_groups"] bdi'), ["religion and belief"]);
 });
 
-test("a hit leads to its neighbours, words join the search, and explanations add up to the scores", async (t) => {
+test("More like this finds neighbours, typing makes it hybrid, and explanations sum to the scores", async (t) => {
   const server = await serve(t);
   const page = await visit(t, server);
   await type(page, "Search", "turner fishing boat");

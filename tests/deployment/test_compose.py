@@ -189,7 +189,7 @@ def test_every_alert_has_a_passing_test_and_a_runbook(processes):
         assert f"\n## {section}\n" in (ROOT / page).read_text().lower()
 
 
-def test_grafana_is_given_the_dashboards_where_it_looks_for_them(processes):
+def test_dashboards_are_mounted_at_grafanas_provisioning_path(processes):
     grafana = services(processes)["grafana"]
     mounts = {Path(volume["target"]): Path(volume["source"]) for volume in grafana["volumes"]}
     (provider,) = read(mounts[Path("/etc/grafana/provisioning")] / "dashboards/elacsym.yml")["providers"]
@@ -198,6 +198,6 @@ def test_grafana_is_given_the_dashboards_where_it_looks_for_them(processes):
     assert mounts[home.parent] / home.name in DASHBOARDS
 
 
-def test_one_variable_chooses_another_store(processes):
+def test_s3_endpoint_variable_sets_the_storage_endpoint(processes):
     server = services(processes, {"S3_ENDPOINT": "https://127.0.0.1:1"})["elacsym"]
     assert server["environment"]["ELACSYM_STORAGE__ENDPOINT"] == "https://127.0.0.1:1"

@@ -29,7 +29,7 @@ def test_each_request_row_and_error_is_counted_once(processes):
     assert {name: metrics[f"elacsym_{name}"] for name in expected} == expected
 
 
-def test_top_names_an_address_that_is_not_elacsym(processes, store):
+def test_top_reports_an_address_that_is_not_elacsym(processes, store):
     for status, message in ((404, "no metrics from"), (200, "expected an Elacsym server")):
         store.quirk = lambda request, status=status: (status, {}, b"<html>")
         assert message in processes.run([BINARY, "top", "--url", store.url], status=1)

@@ -10,7 +10,7 @@ from processes import BINARY
 from proxy import OneWriteASecond, checks_then_writes, error, ignores_conditions, lacks_conditions
 
 
-def test_one_write_a_second_for_a_key_refuses_no_start_and_no_write(processes, store):
+def test_per_key_write_throttling_fails_no_start_or_write(processes, store):
     store.quirk = OneWriteASecond()
     servers = [processes.serve(store.settings) for _ in range(2)]
     with ThreadPoolExecutor(2) as pool:
@@ -35,9 +35,7 @@ UNFIT = [
 
 @pytest.mark.parametrize("is_copy", [False, True])
 @pytest.mark.parametrize("quirk, reason", UNFIT)
-def test_store_without_put_if_absent_is_refused_also_with_a_bucket_from_elsewhere(
-    processes, store, quirk, reason, is_copy
-):
+def test_store_without_put_if_absent_is_refused_even_with_a_copied_bucket(processes, store, quirk, reason, is_copy):
     if is_copy:
         processes.serve(store.settings | {"ELACSYM_STORAGE__ENDPOINT": f"http://{store.upstream}"}).write(1)
     store.quirk = quirk
@@ -45,14 +43,14 @@ def test_store_without_put_if_absent_is_refused_also_with_a_bucket_from_elsewher
 
 
 @pytest.mark.parametrize("quirk", [ignores_conditions, lacks_conditions])
-def test_store_that_loses_put_if_absent_is_refused_at_the_next_start_by_three_requests(processes, store, quirk):
+def test_restart_detects_lost_put_if_absent_in_three_requests(processes, store, quirk):
     processes.serve(store.settings).stop()
     store.quirk, store.seen = quirk, []
     assert "no put-if-absent" in processes.refusal(store.settings)
     assert len({(method, path) for method, path, _ in store.seen if "list-type" not in path}) == 3
 
 
-def test_outage_of_writes_stops_a_start_only_where_the_store_was_never_checked(processes, store):
+def test_write_outage_blocks_startup_only_on_an_unchecked_store(processes, store):
     processes.serve(store.settings | {"ELACSYM_STORAGE__ENDPOINT": f"http://{store.upstream}"}).write(1)
     store.quirk = outage = lambda request: request.is_create and error(503, "SlowDown")
     assert "does not accept writes" in processes.refusal(store.settings)
@@ -63,7 +61,7 @@ def test_outage_of_writes_stops_a_start_only_where_the_store_was_never_checked(p
 
 
 @pytest.mark.parametrize("quirk, reason", [*UNFIT, (lambda request: None, None)])
-def test_read_only_store_in_use_serves_queries_and_is_checked_once_it_takes_writes(processes, store, quirk, reason):
+def test_read_only_store_serves_queries_and_is_checked_once_writable(processes, store, quirk, reason):
     processes.serve(store.settings | {"ELACSYM_STORAGE__ENDPOINT": f"http://{store.upstream}"}).write(1)
     store.quirk = lambda request: request.command != "GET" and error(403, "AccessDenied")
     server = processes.serve(store.settings)
@@ -78,7 +76,7 @@ def test_read_only_store_in_use_serves_queries_and_is_checked_once_it_takes_writ
     assert server.ids() == ([1] if reason else [1, 3])
 
 
-def test_variables_of_another_account_change_nothing_and_the_endpoint_is_shown(processes, store):
+def test_settings_override_aws_variables_and_the_endpoint_is_shown(processes, store):
     other = {
         "AWS_ENDPOINT_URL_S3": f"{store.url}/other",
         "AWS_ACCESS_KEY_ID": "a",
@@ -93,7 +91,7 @@ def test_variables_of_another_account_change_nothing_and_the_endpoint_is_shown(p
     assert all(path.startswith("/test") and "x-amz-security-token" not in headers for _, path, headers in store.seen)
 
 
-def test_missing_bucket_is_named(processes, store):
+def test_missing_bucket_is_reported_at_startup(processes, store):
     assert "the bucket does not exist" in processes.refusal(store.settings | {"ELACSYM_STORAGE__URL": "s3://mistyped"})
 
 
@@ -112,7 +110,7 @@ def test_404_of_a_proxy_is_not_the_end_of_the_log(processes, store):
 @pytest.mark.parametrize(
     "answer, wait", [(error(503, "SlowDown", retry_after="1"), 1), (error(400, "RequestTimeout"), 0)]
 )
-def test_create_is_repeated_no_sooner_than_the_store_asks(processes, store, key, answer, wait):
+def test_retries_of_a_create_honour_retry_after(processes, store, key, answer, wait):
     server, times = processes.serve(store.settings), []
     server.write(1)
 
@@ -128,7 +126,7 @@ def test_create_is_repeated_no_sooner_than_the_store_asks(processes, store, key,
     assert server.ids() == [1, 2]
 
 
-def test_wait_beyond_the_retry_budget_ends_the_write(processes, store):
+def test_retry_after_beyond_the_retry_budget_fails_the_write(processes, store):
     server = processes.serve(store.settings)
     server.write(1)
     store.quirk, store.seen = lambda request: request.is_create and error(503, "SlowDown", retry_after="3600"), []
@@ -136,7 +134,7 @@ def test_wait_beyond_the_retry_budget_ends_the_write(processes, store):
     assert sum(method == "PUT" and "/wal/" in path for method, path, _ in store.seen) == 1
 
 
-def test_upload_gets_time_by_its_size_and_a_silent_store_does_not(processes, store):
+def test_timeout_grows_with_upload_size_but_a_stalled_read_times_out(processes, store):
     server = processes.serve(
         store.settings | {"ELACSYM_STORAGE__REQUEST_TIMEOUT_MS": "2000", "ELACSYM_STORAGE__RETRY_MAX_TRIES": "1"}
     )

@@ -27,7 +27,7 @@ def linked(span):
 
 
 @pytest.mark.parametrize("protocol", PROTOCOLS)
-def test_write_and_query_arrive_whole_below_the_span_of_the_caller(processes, store, collector, protocol):
+def test_write_and_query_spans_are_exported_under_the_callers_span(processes, store, collector, protocol):
     variables = {
         "OTEL_EXPORTER_OTLP_HEADERS": "x-team=search",
         "OTEL_EXPORTER_OTLP_COMPRESSION": "gzip",
@@ -62,7 +62,7 @@ def test_write_and_query_arrive_whole_below_the_span_of_the_caller(processes, st
     assert answered and answered <= sent
 
 
-def test_sampled_writes_are_linked_to_their_commit_flush_and_merge(processes, store, collector):
+def test_sampled_writes_are_linked_to_their_commit_flush_and_compaction(processes, store, collector):
     server = processes.serve(store.settings | collector.settings() | {"OTEL_TRACES_SAMPLER": "parentbased_always_off"})
     server.write(0)
     server.operate("flush")
@@ -81,7 +81,7 @@ def test_sampled_writes_are_linked_to_their_commit_flush_and_merge(processes, st
     assert "/store.create" in collector.paths(flush.trace_id) & collector.paths(merge.trace_id)
 
 
-def test_log_position_leads_from_a_commit_to_its_replay_on_another_server(processes, collector):
+def test_commit_and_its_replay_on_another_server_share_a_seq_attribute(processes, collector):
     reader, writer = (processes.serve(collector.settings()) for _ in range(2))
     writer.write(1)
     assert reader.ids() == [1]
@@ -127,7 +127,7 @@ def test_server_runs_without_traces_where_they_are_off_or_misconfigured(processe
 
 @pytest.mark.parametrize("protocol", PROTOCOLS)
 @pytest.mark.parametrize("hangs", [False, True])
-def test_collector_that_is_gone_or_hangs_touches_no_request(processes, protocol, hangs):
+def test_dead_or_hung_collector_fails_no_request(processes, protocol, hangs):
     with socket.socket() as dead:
         dead.bind(("127.0.0.1", 0))
         if hangs:

@@ -25,7 +25,7 @@ async function withServer(settings, action) {
   }
 }
 
-test("400, 404 and 422 have their classes, and no retries", async () => {
+test("400, 404 and 422 throw their error classes and are not retried", async () => {
   const { server } = context;
   // A client as people make it: four retries, six for writes.
   const ns = server.namespace("plain", { maxRetries: undefined });
@@ -44,7 +44,7 @@ test("400, 404 and 422 have their classes, and no retries", async () => {
   assert.ok(Date.now() - began < HASTE_MS, `took ${Date.now() - began} ms`);
 });
 
-test("a body that is no JSON is a bad request", async () => {
+test("a body with invalid JSON is a bad request", async () => {
   const client = context.server.client();
   const sent = client.post("/v2/namespaces/plain", {
     body: new TextEncoder().encode('{"upsert_rows":'),
@@ -54,7 +54,7 @@ test("a body that is no JSON is a bad request", async () => {
   assert.equal(error.error.type, "not_json");
 });
 
-test("what is not served is 501 at once, and no such route is 404", async () => {
+test("an unsupported route is 501 without retries, and an unknown one is 404", async () => {
   const client = context.server.client({ maxRetries: undefined });
   const began = Date.now();
   for (const path of ["/v1/namespaces/plain/vectors", "/v1/admin/replication"]) {
@@ -87,7 +87,7 @@ test("401 without a valid key", async () => {
   });
 });
 
-test("413 has no class of its own", async () => {
+test("an oversized body is 413, thrown as a plain APIError", async () => {
   await withServer({ ELACSYM_SERVER__MAX_BODY_BYTES: "4096" }, async (server) => {
     const ns = server.namespace("large");
     const error = await refused(ns.write({ upsert_rows: [{ id: 1, text: "x".repeat(5_000) }] }), sdk.APIError);
@@ -96,7 +96,7 @@ test("413 has no class of its own", async () => {
   });
 });
 
-test("429 where more is written than may wait for a flush, and none after it", async () => {
+test("a full tail refuses writes with 429 until a flush", async () => {
   const settings = { ELACSYM_TAIL__SLOW_BYTES: "20000", ELACSYM_TAIL__MAX_BYTES: "20000" };
   await withServer(settings, async (server) => {
     const ns = server.namespace("full");
@@ -121,7 +121,7 @@ function files(folder) {
   );
 }
 
-test("500 where stored bytes are damaged, at once", async () => {
+test("a corrupt segment is 500 without retries, or skipped with allow_degraded", async () => {
   const first = await Server.start();
   let second;
   try {
@@ -151,7 +151,7 @@ test("500 where stored bytes are damaged, at once", async () => {
   }
 });
 
-test("no server is a connection error", async () => {
+test("a stopped server is a connection error", async () => {
   const server = await Server.start();
   await server.remove();
   await assert.rejects(server.namespace("gone").metadata(), sdk.APIConnectionError);

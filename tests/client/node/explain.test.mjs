@@ -11,7 +11,7 @@ const context = shared(async (server) => {
   await server.namespace("told").write({ upsert_rows: rows, distance_metric: "euclidean_squared" });
 });
 
-test("a plan is text, whatever the query", async () => {
+test("explain returns a text plan for every kind of query", async () => {
   const ns = context.server.namespace("told");
   for (const query of [
     { rank_by: ["vector", "ANN", [1, 0]], limit: 3 },
@@ -25,7 +25,7 @@ test("a plan is text, whatever the query", async () => {
   }
 });
 
-test("what is no query has no plan", async () => {
+test("explain refuses an invalid query", async () => {
   const ns = context.server.namespace("told");
   await refused(ns.explainQuery({ rank_by: byId, limit: 0 }), sdk.BadRequestError);
   await refused(ns.explainQuery({ rank_by: ["nope", "asc"], limit: 1 }), sdk.BadRequestError, "nope");

@@ -95,7 +95,7 @@ const context = shared(async (server) => {
   assert.equal(reply.rows_upserted, ROWS.length);
 });
 
-test("every operator selects what its definition says", async () => {
+test("every filter operator selects the expected rows", async () => {
   const ns = context.server.namespace("filters");
   for (const [filters, expected] of CASES) {
     const answer = await ns.query({ rank_by: byId, limit: 10, filters });
@@ -103,7 +103,7 @@ test("every operator selects what its definition says", async () => {
   }
 });
 
-test("operators say the same of rows in segments", async () => {
+test("filter operators select the same rows after a flush", async () => {
   const { status } = await context.server.send("POST", "/v1/namespaces/filters/flush");
   assert.equal(status, 200);
   const ns = context.server.namespace("filters");
@@ -118,7 +118,7 @@ test("a filter alone orders by id", async () => {
   assert.deepEqual(answer.rows, [{ id: 1 }, { id: 3 }]);
 });
 
-test("a filter may be text", async () => {
+test("text filters select the expected rows", async () => {
   const ns = context.server.namespace("filters");
   for (const [filters, expected] of [
     ["n >= 2 AND name = 'cat'", [3]],
@@ -131,7 +131,7 @@ test("a filter may be text", async () => {
   }
 });
 
-test("senseless filters are bad requests", async () => {
+test("invalid filters are bad requests", async () => {
   const ns = context.server.namespace("filters");
   for (const [filters, text] of [
     [["nope", "Eq", 1], "nope"],
@@ -152,7 +152,7 @@ test("senseless filters are bad requests", async () => {
   }
 });
 
-test("misshapen filters are unprocessable", async () => {
+test("malformed filters are unprocessable", async () => {
   const ns = context.server.namespace("filters");
   for (const filters of [
     ["n", "Resembles", 1],
@@ -170,7 +170,7 @@ test("misshapen filters are unprocessable", async () => {
   }
 });
 
-test("token filters need an attribute that is searched for its text", async () => {
+test("token and fuzzy filters are refused on a plain string attribute", async () => {
   const ns = context.server.namespace("filters");
   for (const filters of [
     ["name", "ContainsAllTokens", "ant"],

@@ -52,7 +52,7 @@ test("a namespace exists from its first write to its deletion", async () => {
   assert.deepEqual(ids(await ns.query({ rank_by: byId, limit: 10 })), ["text now"]);
 });
 
-test("the schema is told and changed", async () => {
+test("the schema is read and updated", async () => {
   const ns = context.server.namespace("schema");
   await ns.write({
     upsert_rows: [{ id: 1, vector: [1, 0], name: "a", n: 1, tags: ["x"] }],
@@ -87,7 +87,7 @@ test("the schema is told and changed", async () => {
   await refused(context.server.namespace("none").schema(), sdk.NotFoundError);
 });
 
-test("metadata describe a namespace, in both forms", async () => {
+test("v1 and v2 metadata describe a namespace", async () => {
   const { server } = context;
   const ns = server.namespace("metadata");
   await ns.write({
@@ -112,7 +112,7 @@ test("metadata describe a namespace, in both forms", async () => {
   await refused(server.namespace("none").metadata(), sdk.NotFoundError);
 });
 
-test("metadata are changed", async () => {
+test("updateMetadata sets pinning and read_only", async () => {
   const ns = context.server.namespace("settings");
   await ns.write({ upsert_rows: [{ id: 1 }] });
   assert.equal((await ns.updateMetadata({ pinning: { replicas: 2 } })).pinning.replicas, 2);
@@ -129,7 +129,7 @@ test("metadata are changed", async () => {
   await refused(context.server.namespace("none").updateMetadata({ pinning: true }), sdk.NotFoundError);
 });
 
-test("a hint to warm is accepted", async () => {
+test("a cache warm hint is accepted", async () => {
   const ns = context.server.namespace("warm");
   await ns.write({ upsert_rows: [{ id: 1 }] });
   const { data, response } = await ns.hintCacheWarm().withResponse();
@@ -140,7 +140,7 @@ test("a hint to warm is accepted", async () => {
   await refused(context.server.namespace("none").hintCacheWarm(), sdk.NotFoundError);
 });
 
-test("a name is checked where it names something", async () => {
+test("invalid namespace names are bad requests", async () => {
   const longest = "n".repeat(128);
   await context.server.namespace(longest).write({ upsert_rows: [{ id: 1 }] });
   assert.equal((await everything(context.server.namespace(longest))).length, 1);

@@ -29,7 +29,7 @@ function ask(query, options) {
   return context.server.namespace("q").query(query, options);
 }
 
-test("nearest first, with distances and costs", async () => {
+test("vector search returns the nearest first, with distances and costs", async () => {
   const answer = await ask({ rank_by: ["vector", "ANN", [0, 0]], limit: 3, include_attributes: ["topic"] });
   assert.deepEqual(answer.rows, [
     { id: 1, $dist: 0, topic: "sea" }, { id: 2, $dist: 1, topic: "sea" }, { id: 3, $dist: 4, topic: "sky" },
@@ -81,7 +81,7 @@ test("attributes are included or excluded", async () => {
   await refused(ask({ ...two, include_attributes: "year" }), sdk.UnprocessableEntityError);
 });
 
-test("numbers over rows", async () => {
+test("Count and Sum aggregate the matching rows", async () => {
   const answer = await ask({
     aggregate_by: { rows: ["Count"], pages: ["Sum", "pages"], share: ["Sum", "share"], old: ["Count", "id"] },
   });
@@ -98,7 +98,7 @@ test("numbers over rows", async () => {
   await refused(ask({ aggregate_by: { s: ["Median", "pages"] } }), sdk.UnprocessableEntityError);
 });
 
-test("numbers over groups", async () => {
+test("group_by aggregates each group", async () => {
   const answer = await ask({ aggregate_by: { n: ["Count"], pages: ["Sum", "pages"] }, group_by: ["topic"] });
   assert.deepEqual(answer.aggregation_groups, [
     { topic: null, n: 1, pages: 40 }, { topic: "sea", n: 2, pages: 30 }, { topic: "sky", n: 2, pages: 30 },
@@ -117,7 +117,7 @@ test("numbers over groups", async () => {
   await refused(ask({ aggregate_by: { n: ["Count"] }, top_k: 3 }), sdk.BadRequestError);
 });
 
-test("scores rank, highest first", async () => {
+test("score expressions rank the highest first", async () => {
   const midpoint = 5;
   for (const [rank_by, expected] of [
     [["topic", "Eq", "sea"], [[1, 1], [2, 1]]],
@@ -144,7 +144,7 @@ test("scores rank, highest first", async () => {
   );
 });
 
-test("attributes are computed", async () => {
+test("compute_attributes adds values to each row", async () => {
   const answer = await ask({
     rank_by: byId,
     limit: 2,
@@ -162,7 +162,7 @@ test("attributes are computed", async () => {
   await refused(ask(taken), sdk.BadRequestError);
 });
 
-test("rows that are alike are limited", async () => {
+test("limit.per caps the rows of each group", async () => {
   const limit = { total: 10, per: { attributes: ["year"], limit: 1 } };
   const ordered = await ask({ rank_by: ["pages", "desc"], limit, include_attributes: ["year"] });
   assert.deepEqual(ids(ordered), [5, 3, 4]);
@@ -172,7 +172,7 @@ test("rows that are alike are limited", async () => {
   await refused(ask({ rank_by: byId, limit }), sdk.BadRequestError, "year");
 });
 
-test("several queries are answered together", async () => {
+test("multiQuery returns one result per subquery", async () => {
   const ns = context.server.namespace("q");
   const answer = await ns.multiQuery({
     queries: [
@@ -195,7 +195,7 @@ test("several queries are answered together", async () => {
   await refused(ns.multiQuery({ queries: Array(17).fill({ rank_by: byId, limit: 1 }) }), sdk.BadRequestError);
 });
 
-test("several queries are fused", async () => {
+test("RRF fuses subqueries, with weights and an offset", async () => {
   const ns = context.server.namespace("q");
   const queries = [
     { rank_by: ["vector", "ANN", [0, 0]], limit: 3, include_attributes: ["topic"] },
@@ -221,7 +221,7 @@ test("several queries are fused", async () => {
   );
 });
 
-test("every level of consistency is answered", async () => {
+test("every consistency level is accepted, and an unknown one is not", async () => {
   for (const consistency of [
     { level: "strong" },
     { level: "eventual" },
@@ -239,7 +239,7 @@ test("every level of consistency is answered", async () => {
   );
 });
 
-test("limits are limits", async () => {
+test("invalid limits and query fields are refused", async () => {
   for (const [query, kind] of [
     [{ rank_by: byId, limit: 0 }, sdk.BadRequestError],
     [{ rank_by: byId, limit: 10_001 }, sdk.BadRequestError],
@@ -257,7 +257,7 @@ test("limits are limits", async () => {
   }
 });
 
-test("ranks that are not served say so", async () => {
+test("ranking by Embed is refused as unsupported", async () => {
   for (const query of [
     { rank_by: ["vector", "ANN", ["Embed", "sea"]], limit: 1 },
   ]) {

@@ -22,7 +22,7 @@ function ask(query) {
   return context.server.namespace("t").query(query);
 }
 
-test("words rank and filter, and say where they were found", async () => {
+test("BM25 ranks, phrases filter, and highlights have UTF-16 offsets", async () => {
   assert.deepEqual(ids(await ask({ rank_by: ["title", "BM25", "fox hen"], limit: 5 })), [2, 1]);
   const filters = ["title", "ContainsTokenSequence", "brown foxes"];
   assert.deepEqual(ids(await ask({ rank_by: byId, filters, limit: 5 })), [1]);
@@ -33,7 +33,7 @@ test("words rank and filter, and say where they were found", async () => {
   assert.equal("🐡 Foxes. And hens.".slice(start, end), "hens", "places are those of JavaScript");
 });
 
-test("vectors and words are searched together", async () => {
+test("hybrid search fuses vector and BM25 rankings", async () => {
   const queries = [
     { rank_by: ["vector", "ANN", [1, 0]], limit: 2 },
     { rank_by: ["title", "BM25", "hens"], limit: 2 },

@@ -8,7 +8,7 @@ import { byId, everything, ids, refused, shared } from "./suite.mjs";
 
 const context = shared();
 
-test("scalars and lists of them come back as they were", async () => {
+test("scalars and lists round-trip, and values of the wrong type are refused", async () => {
   const ns = context.server.namespace("scalars");
   const uuid = "0a1b2c3d-4e5f-4000-8000-000000000001";
   const values = {
@@ -48,7 +48,7 @@ test("scalars and lists of them come back as they were", async () => {
   }
 });
 
-test("vectors of every width are searched and come back", async () => {
+test("f32, f16 and i8 vectors are searched and returned", async () => {
   const ns = context.server.namespace("widths");
   await ns.write({
     upsert_rows: [

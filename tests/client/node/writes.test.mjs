@@ -13,7 +13,7 @@ function packed(numbers) {
   return Buffer.from(Float32Array.from(numbers).buffer).toString("base64");
 }
 
-test("rows and columns are written, replaced and read as they were", async () => {
+test("upserts by row and by column round-trip and replace whole documents", async () => {
   const ns = context.server.namespace("rows");
   const first = await ns.write({
     upsert_rows: [
@@ -40,7 +40,7 @@ test("rows and columns are written, replaced and read as they were", async () =>
   ]);
 });
 
-test("vectors come and go as numbers and as base64", async () => {
+test("vectors round-trip as numbers and as base64", async () => {
   const ns = context.server.namespace("encodings");
   const values = [0.1, -2.5, 3e-9];
   await ns.write({
@@ -92,7 +92,7 @@ test("ids beyond 2^53 are kept exactly, although this client rounds them", async
   await refused(ns.write({ deletes: [-1] }), sdk.BadRequestError);
 });
 
-test("compressed bodies and answers are the same rows", async () => {
+test("rows round-trip with compression on", async () => {
   const { server } = context;
   const ns = server.namespace("packed", { compression: true });
   const rows = Array.from({ length: 300 }, (_, id) => ({ id, text: `row ${id} `.repeat(20) }));
@@ -103,7 +103,7 @@ test("compressed bodies and answers are the same rows", async () => {
   assert.equal(plain.headers.get("content-encoding"), null, "never compressed to `identity`");
 });
 
-test("patches change what they name, of documents that are there", async () => {
+test("patches change only the named attributes of existing documents", async () => {
   const ns = context.server.namespace("patches");
   await ns.write({
     upsert_rows: [{ id: 1, vector: [1], a: 1, b: "x" }, { id: 2, vector: [2], a: 2 }],
@@ -152,7 +152,7 @@ test("deletes by id and by filter, patches by filter", async () => {
   );
 });
 
-test("conditions decide for each document", async () => {
+test("write conditions are evaluated per document", async () => {
   const ns = context.server.namespace("conditions");
   await ns.write({ upsert_rows: [{ id: "a", version: 3 }, { id: "b", version: 9 }] });
   const newer = await ns.write({
@@ -178,7 +178,7 @@ test("conditions decide for each document", async () => {
   await refused(ns.write({ deletes: ["a"], upsert_condition: ["id", "Eq", null] }), sdk.BadRequestError);
 });
 
-test("a namespace may be made empty, or must be there", async () => {
+test("create_namespace creates an empty namespace, or requires an existing one", async () => {
   const { server } = context;
   // The type of this client does not know `create_namespace`, but the client passes it on.
   const absent = server.namespace("absent");
@@ -192,7 +192,7 @@ test("a namespace may be made empty, or must be there", async () => {
   assert.equal((await absent.schema()).m.type, "float");
 });
 
-test("options that change nothing here are taken", async () => {
+test("no-op write options are accepted, and unsupported ones refused", async () => {
   const ns = context.server.namespace("options");
   const reply = await ns.write({
     upsert_rows: [{ id: 1 }],

@@ -54,7 +54,7 @@ def listing_takes_prefix_and_pages(fixture: Fixture) -> None:
         raises(turbopuffer.BadRequestError, lambda query=query: fixture.client.namespaces(**query))
 
 
-def schema_is_told_and_changed(fixture: Fixture) -> None:
+def schema_is_read_and_updated(fixture: Fixture) -> None:
     ns = fixture.client.namespace("schema")
     equal(ns.exists(), False)
     ns.write(
@@ -74,7 +74,7 @@ def schema_is_told_and_changed(fixture: Fixture) -> None:
     raises(turbopuffer.BadRequestError, lambda: ns.update_schema(schema={"n": "string"}), "n")
 
 
-def metadata_are_told_and_changed(fixture: Fixture) -> None:
+def metadata_is_read_and_updated(fixture: Fixture) -> None:
     ns = fixture.client.namespace("metadata")
     ns.write(upsert_rows=[{"id": n, "n": n} for n in range(5)])
     told = ns.metadata()
@@ -90,13 +90,13 @@ def metadata_are_told_and_changed(fixture: Fixture) -> None:
     equal(ns.write(upsert_rows=[{"id": 9}]).rows_upserted, 1)
 
 
-def hint_is_accepted(fixture: Fixture) -> None:
+def cache_warm_hint_is_accepted(fixture: Fixture) -> None:
     reply = fixture.client.namespace("metadata").hint_cache_warm()
     equal(reply.status, "ACCEPTED")
     assert isinstance(reply.message, str)
 
 
-def plans_are_text(fixture: Fixture) -> None:
+def explain_returns_a_plan_or_rejects_the_query(fixture: Fixture) -> None:
     ns = fixture.client.namespace("schema")
     for query in (
         {"rank_by": ("vector", "ANN", [1.0, 0.0]), "limit": 3},
@@ -156,7 +156,7 @@ def copies_and_branches_work_in_every_form(fixture: Fixture) -> None:
     raises(turbopuffer.NotFoundError, lambda: target.poll_copy_from(token="token"), "has no operation")
 
 
-def asynchronous_client_does_the_same(fixture: Fixture) -> None:
+def async_client_writes_queries_and_deletes(fixture: Fixture) -> None:
     async def story() -> None:
         options = {"api_key": "any-key", "base_url": fixture.server.url, "max_retries": 0}
         async with turbopuffer.AsyncTurbopuffer(**options) as client:
@@ -180,7 +180,7 @@ def asynchronous_client_does_the_same(fixture: Fixture) -> None:
     asyncio.run(story())
 
 
-def strict_client_accepts_every_answer(fixture: Fixture) -> None:
+def responses_pass_the_clients_strict_validation(fixture: Fixture) -> None:
     """By default this client checks nothing of what it is answered; here it demands every field of its types."""
     client = fixture.server.client(_strict_response_validation=True)
     ns = client.namespace("strict")
@@ -222,7 +222,7 @@ def strict_client_accepts_every_answer(fixture: Fixture) -> None:
 # ---------------------------------------------------------------------------------------- errors
 
 
-def refusals_are_not_retried(fixture: Fixture) -> None:
+def client_errors_are_not_retried(fixture: Fixture) -> None:
     # A client as people make it, with its four retries.
     ns = fixture.server.client(max_retries=4).namespace("source")
     none = fixture.server.client(max_retries=4).namespace("none")
@@ -299,15 +299,15 @@ def vector_store_of_langchain_works(fixture: Fixture) -> None:
 
 TESTS = [
     listing_takes_prefix_and_pages,
-    schema_is_told_and_changed,
-    metadata_are_told_and_changed,
-    hint_is_accepted,
-    plans_are_text,
+    schema_is_read_and_updated,
+    metadata_is_read_and_updated,
+    cache_warm_hint_is_accepted,
+    explain_returns_a_plan_or_rejects_the_query,
     recall_is_measured,
     copies_and_branches_work_in_every_form,
-    asynchronous_client_does_the_same,
-    strict_client_accepts_every_answer,
-    refusals_are_not_retried,
+    async_client_writes_queries_and_deletes,
+    responses_pass_the_clients_strict_validation,
+    client_errors_are_not_retried,
     full_tail_is_a_rate_limit,
     dead_server_is_a_connection_error,
     vector_store_of_langchain_works,

@@ -63,7 +63,7 @@ def process_endpoints_answer(fixture: Fixture) -> None:
         assert body, f"{path} has no body"
 
 
-def write_rows_is_read_at_once(fixture: Fixture) -> None:
+def upserted_rows_are_readable_at_once(fixture: Fixture) -> None:
     ns = fixture.client.namespace("rows")
     reply = ns.write(
         upsert_rows=[
@@ -100,7 +100,7 @@ def write_columns_replaces_whole_documents(fixture: Fixture) -> None:
     equal(found[3], {"id": 3}, "a null is absent")
 
 
-def query_replies_carry_cost(fixture: Fixture) -> None:
+def query_responses_report_performance_and_billing(fixture: Fixture) -> None:
     answer = fixture.client.namespace("rows").query(
         rank_by=("vector", "ANN", [0.0, 0.0]), top_k=2, include_attributes=["n"]
     )
@@ -126,7 +126,7 @@ def deletes_remove_and_tolerate_absent_ids(fixture: Fixture) -> None:
     assert all("$dist" not in row for row in answer.rows), "order by attribute has no $dist"
 
 
-def conditional_upsert_applies_where_it_holds(fixture: Fixture) -> None:
+def conditional_upsert_skips_rows_that_fail_the_condition(fixture: Fixture) -> None:
     ns = fixture.client.namespace("conditional")
     ns.write(upsert_rows=[{"id": "a", "version": 3}, {"id": "b", "version": 9}])
     reply = ns.write(
@@ -176,7 +176,7 @@ def tate(fixture: Fixture) -> list[dict]:
     return fixture.tate
 
 
-def tate_filters_equal_python(fixture: Fixture) -> None:
+def tate_filters_match_the_reference(fixture: Fixture) -> None:
     rows = tate(fixture)
     ns = fixture.client.namespace("tate")
     for condition in fixed_filters() + random_filters(seed=7, count=120):
@@ -185,7 +185,7 @@ def tate_filters_equal_python(fixture: Fixture) -> None:
         equal(ids(answer), expected, f"filter {condition}")
 
 
-def tate_orders_equal_python(fixture: Fixture) -> None:
+def tate_sort_orders_match_the_reference(fixture: Fixture) -> None:
     rows = tate(fixture)
     ns = fixture.client.namespace("tate")
     for order in records.ORDERS:
@@ -195,7 +195,7 @@ def tate_orders_equal_python(fixture: Fixture) -> None:
         equal(ids(answer), [row["id"] for row in expected[:700]], f"order {order}")
 
 
-def tate_attributes_come_back(fixture: Fixture) -> None:
+def tate_attributes_round_trip(fixture: Fixture) -> None:
     rows = {row["id"]: row for row in tate(fixture)}
     answer = fixture.client.namespace("tate").query(
         rank_by=("id", "asc"), limit=10_000, include_attributes=True
@@ -246,7 +246,7 @@ def photo_neighbours_equal_numpy(fixture: Fixture) -> None:
                 equal([row["$dist"] for row in answer.rows], distances[expected].tolist(), what)
 
 
-def all_metrics_equal_numpy(fixture: Fixture) -> None:
+def all_distance_metrics_equal_numpy(fixture: Fixture) -> None:
     chance = numpy.random.default_rng(11)
     base = chance.standard_normal((700, 37)).astype(numpy.float32)
     query = chance.standard_normal(37).astype(numpy.float32)
@@ -304,7 +304,7 @@ def metadata_and_schema_describe_the_namespace(fixture: Fixture) -> None:
     assert ns.exists() and not fixture.client.namespace("nothing-here").exists()
 
 
-def delete_all_drops_and_the_name_starts_anew(fixture: Fixture) -> None:
+def delete_all_removes_the_namespace_and_frees_its_name(fixture: Fixture) -> None:
     ns = fixture.client.namespace("dropped")
     ns.write(upsert_rows=[{"id": 1, "n": 1}])
     equal(ns.delete_all().status, "OK")
@@ -331,7 +331,7 @@ def missing_namespace_is_not_found(fixture: Fixture) -> None:
         raises(turbopuffer.NotFoundError, action)
 
 
-def senseless_requests_are_bad_requests(fixture: Fixture) -> None:
+def invalid_requests_are_bad_requests(fixture: Fixture) -> None:
     ns = fixture.client.namespace("rows")
     fresh = fixture.client.namespace("never-made")
     by_id = ("id", "asc")
@@ -362,7 +362,7 @@ def senseless_requests_are_bad_requests(fixture: Fixture) -> None:
     assert not fresh.exists(), "a refused first write must not make the namespace"
 
 
-def misshapen_requests_are_unprocessable(fixture: Fixture) -> None:
+def malformed_requests_are_unprocessable(fixture: Fixture) -> None:
     ns = fixture.client.namespace("rows")
     by_id = ("id", "asc")
     for action in (
@@ -448,7 +448,7 @@ def two_servers_on_one_folder_agree(fixture: Fixture) -> None:
         other.kill()
 
 
-def killed_server_comes_back_with_everything(fixture: Fixture) -> None:
+def acknowledged_writes_survive_sigkill(fixture: Fixture) -> None:
     names = [summary.id for summary in fixture.client.namespaces()]
     assert len(names) > 25, names
 
@@ -473,37 +473,37 @@ def killed_server_comes_back_with_everything(fixture: Fixture) -> None:
     equal(ids(fixture.client.namespace("rows").query(rank_by=("id", "asc"), limit=2)), [2, 50])
 
 
-def asked_to_stop_ends_with_success(fixture: Fixture) -> None:
+def sigterm_exits_with_status_zero(fixture: Fixture) -> None:
     equal(fixture.server.stop(), 0, "exit status after SIGTERM")
 
 
 TESTS = [
     process_endpoints_answer,
-    write_rows_is_read_at_once,
+    upserted_rows_are_readable_at_once,
     write_columns_replaces_whole_documents,
-    query_replies_carry_cost,
+    query_responses_report_performance_and_billing,
     deletes_remove_and_tolerate_absent_ids,
-    conditional_upsert_applies_where_it_holds,
+    conditional_upsert_skips_rows_that_fail_the_condition,
     rejected_write_changes_nothing,
     compressed_requests_and_replies_work,
     tate_records_are_written,
-    tate_filters_equal_python,
-    tate_orders_equal_python,
-    tate_attributes_come_back,
+    tate_filters_match_the_reference,
+    tate_sort_orders_match_the_reference,
+    tate_attributes_round_trip,
     photo_neighbours_equal_numpy,
-    all_metrics_equal_numpy,
+    all_distance_metrics_equal_numpy,
     namespaces_are_listed_in_pages,
     metadata_and_schema_describe_the_namespace,
-    delete_all_drops_and_the_name_starts_anew,
+    delete_all_removes_the_namespace_and_frees_its_name,
     missing_namespace_is_not_found,
-    senseless_requests_are_bad_requests,
-    misshapen_requests_are_unprocessable,
+    invalid_requests_are_bad_requests,
+    malformed_requests_are_unprocessable,
     copy_needs_a_new_name,
     wrong_key_is_unauthenticated,
     consistency_levels_are_accepted,
     two_servers_on_one_folder_agree,
-    killed_server_comes_back_with_everything,
-    asked_to_stop_ends_with_success,
+    acknowledged_writes_survive_sigkill,
+    sigterm_exits_with_status_zero,
 ]
 
 

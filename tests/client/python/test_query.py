@@ -58,7 +58,7 @@ def close(found: float, expected: float, what) -> None:
 # --------------------------------------------------------------------------------------- filters
 
 
-def every_operator_equals_python(fixture: Fixture) -> None:
+def every_filter_operator_matches_the_reference(fixture: Fixture) -> None:
     for condition in samples.operator_filters() + samples.random_filters(seed=3, count=120):
         answer = fixture.ns.query(rank_by=BY_ID, limit=10_000, filters=condition)
         expected = [row["id"] for row in fixture.rows if samples.selects(condition, row)]
@@ -71,7 +71,7 @@ def filters_alone_order_by_id(fixture: Fixture) -> None:
     equal(plain(answer), [{"id": number} for number in expected[:7]])
 
 
-def filters_may_be_text(fixture: Fixture) -> None:
+def text_filters_match_their_json_form(fixture: Fixture) -> None:
     for text, condition in (
         ("year >= 1895", ["year", "Gte", 1895]),
         ("topic = 'Sky and sea' OR year IS NULL", ["Or", [["topic", "Eq", "Sky and sea"], ["year", "Eq", None]]]),
@@ -123,7 +123,7 @@ def attributes_are_included_or_excluded(fixture: Fixture) -> None:
         equal(row, expected)
 
 
-def vectors_come_back_as_asked(fixture: Fixture) -> None:
+def vectors_are_returned_in_the_requested_encoding(fixture: Fixture) -> None:
     for encoding in ("float", "base64"):
         answer = fixture.ns.query(
             rank_by=BY_ID, limit=20, include_attributes=["vector"], vector_encoding=encoding
@@ -147,7 +147,7 @@ def offsets_page_through_an_order(fixture: Fixture) -> None:
 # --------------------------------------------------------------------------------------- numbers
 
 
-def pages_are_of_the_state_that_the_first_one_saw(fixture: Fixture) -> None:
+def cursor_pages_read_the_state_of_the_first_page(fixture: Fixture) -> None:
     ns = fixture.client.namespace("pages")
     written = ns.write(upsert_rows=[{"id": n, "year": 1900 + n % 7} for n in range(100)])
     order = {"rank_by": ("year", "desc"), "filters": ("year", "Gt", 1901), "include_attributes": True}
@@ -176,7 +176,7 @@ def pages_are_of_the_state_that_the_first_one_saw(fixture: Fixture) -> None:
     ns.delete_all()
 
 
-def sums_and_counts_equal_python(fixture: Fixture) -> None:
+def sums_and_counts_match_the_reference(fixture: Fixture) -> None:
     for condition in (None, ["year", "Gt", 1895], ["id", "Gt", 10**6]):
         extra = {} if condition is None else {"filters": condition}
         # The bytes themselves: what the client reads JSON with rounds integers of more than 64 bits.
@@ -199,7 +199,7 @@ def sums_and_counts_equal_python(fixture: Fixture) -> None:
         assert reply.parse().rows is None, "numbers instead of rows"
 
 
-def groups_equal_python(fixture: Fixture) -> None:
+def groups_match_the_reference(fixture: Fixture) -> None:
     for keys in (["topic"], ["open", "year"], ["u", "topic", "open"], ["share"]):
         expected = [
             {
@@ -219,7 +219,7 @@ def groups_equal_python(fixture: Fixture) -> None:
             equal(found, expected[:limit], (keys, limit))
 
 
-def elements_of_lists_are_groups(fixture: Fixture) -> None:
+def for_each_unique_groups_by_list_element(fixture: Fixture) -> None:
     answer = fixture.ns.query(
         aggregate_by={"n": ("Count",)}, group_by=[{"tag": ("ForEachUnique", "tags")}, "open"]
     )
@@ -242,7 +242,7 @@ def decay(distance: float, midpoint: float, exponent: float) -> float:
     return midpoint**exponent / (distance**exponent + midpoint**exponent)
 
 
-def scores_equal_python(fixture: Fixture) -> None:
+def score_expressions_match_the_reference(fixture: Fixture) -> None:
     def get(row: dict, name: str) -> float:
         return row.get(name, 0) or 0
 
@@ -290,7 +290,7 @@ def scores_equal_python(fixture: Fixture) -> None:
             close(row["$dist"], truth[row.id], (rank_by, row.id))
 
 
-def values_are_computed(fixture: Fixture) -> None:
+def computed_attributes_match_the_reference(fixture: Fixture) -> None:
     answer = fixture.ns.query(
         rank_by=("vector", "ANN", [0.0, 0.0, 0.0]),
         limit=30,
@@ -307,7 +307,7 @@ def values_are_computed(fixture: Fixture) -> None:
         close(row["$dist"], sum(a * a for a in vector), row.id)
 
 
-def rows_that_are_alike_are_limited(fixture: Fixture) -> None:
+def limit_per_caps_the_rows_of_each_group(fixture: Fixture) -> None:
     answer = fixture.ns.query(
         rank_by=("share", "desc"),
         limit={"total": 30, "per": {"attributes": ["topic", "open"], "limit": 2}},
@@ -328,7 +328,7 @@ def rows_that_are_alike_are_limited(fixture: Fixture) -> None:
 # ------------------------------------------------------------------------------- several queries
 
 
-def several_queries_are_answered_together(fixture: Fixture) -> None:
+def multi_query_returns_one_result_per_subquery(fixture: Fixture) -> None:
     answer = fixture.ns.multi_query(
         queries=[
             {"rank_by": BY_ID, "limit": 3},
@@ -349,7 +349,7 @@ def several_queries_are_answered_together(fixture: Fixture) -> None:
     assert answer.performance.server_total_ms >= 0 and answer.billing is not None
 
 
-def fused_queries_equal_python(fixture: Fixture) -> None:
+def rank_fusion_matches_the_reference(fixture: Fixture) -> None:
     queries = [
         {"rank_by": ("vector", "ANN", [1.0, 2.0, 3.0]), "limit": 40, "include_attributes": ["u"]},
         {"rank_by": ("Attribute", "u"), "limit": 25, "include_attributes": ["topic"]},
@@ -378,7 +378,7 @@ def fused_queries_equal_python(fixture: Fixture) -> None:
                 equal(row.to_dict().get("topic"), rows[row.id].get("topic"))
 
 
-def senseless_queries_are_refused(fixture: Fixture) -> None:
+def invalid_queries_are_bad_requests(fixture: Fixture) -> None:
     ns = fixture.ns
     for query in (
         {"rank_by": BY_ID, "limit": 1, "include_attributes": ["u"], "exclude_attributes": ["u"]},
@@ -407,23 +407,23 @@ def senseless_queries_are_refused(fixture: Fixture) -> None:
 
 
 TESTS = [
-    every_operator_equals_python,
+    every_filter_operator_matches_the_reference,
     filters_alone_order_by_id,
-    filters_may_be_text,
+    text_filters_match_their_json_form,
     token_filters_need_full_text_search,
     attributes_are_included_or_excluded,
-    vectors_come_back_as_asked,
+    vectors_are_returned_in_the_requested_encoding,
     offsets_page_through_an_order,
-    pages_are_of_the_state_that_the_first_one_saw,
-    sums_and_counts_equal_python,
-    groups_equal_python,
-    elements_of_lists_are_groups,
-    scores_equal_python,
-    values_are_computed,
-    rows_that_are_alike_are_limited,
-    several_queries_are_answered_together,
-    fused_queries_equal_python,
-    senseless_queries_are_refused,
+    cursor_pages_read_the_state_of_the_first_page,
+    sums_and_counts_match_the_reference,
+    groups_match_the_reference,
+    for_each_unique_groups_by_list_element,
+    score_expressions_match_the_reference,
+    computed_attributes_match_the_reference,
+    limit_per_caps_the_rows_of_each_group,
+    multi_query_returns_one_result_per_subquery,
+    rank_fusion_matches_the_reference,
+    invalid_queries_are_bad_requests,
 ]
 
 

@@ -247,7 +247,7 @@ def same_as_python(server: Server, rows: list[dict], seed: int, when: str) -> No
     print(f"  tate {when}: as in Python, {time.monotonic() - began:.1f} s", flush=True)
 
 
-def tate_answers_survive_flush_change_and_restart(fixture: Fixture) -> None:
+def tate_results_survive_flush_change_and_restart(fixture: Fixture) -> None:
     rows = {row["id"]: row for row in tate.load(TATE_ROWS)}
     ns = fixture.server.client().namespace("tate")
     written = list(rows.values())
@@ -306,7 +306,7 @@ def files_hold(paths: set[pathlib.Path], rows: list[dict]) -> None:
             assert not expected.keys() - one.keys(), f"{reader} lacks {expected.keys() - one.keys()}"
 
 
-def every_type_reads_alike_elsewhere(fixture: Fixture) -> None:
+def other_parquet_readers_decode_every_type(fixture: Fixture) -> None:
     chance = random.Random(5)
     schema = {
         "text": "string",
@@ -357,8 +357,8 @@ def every_type_reads_alike_elsewhere(fixture: Fixture) -> None:
 
 
 TESTS = [
-    every_type_reads_alike_elsewhere,
-    tate_answers_survive_flush_change_and_restart,
+    other_parquet_readers_decode_every_type,
+    tate_results_survive_flush_change_and_restart,
     photo_recall_survives_flush_kill_and_cold_open,
     random_vectors_load_in_bounded_memory,
 ]

@@ -21,7 +21,7 @@ def found(answer) -> list:
     return [row.id for row in answer.rows]
 
 
-def text_is_searched_by_its_words(fixture: Fixture) -> None:
+def bm25_token_filters_highlights_and_fusion_survive_flush_and_kill(fixture: Fixture) -> None:
     fixture.client.namespace("text").write(
         upsert_rows=ROWS,
         distance_metric="cosine_distance",
@@ -67,7 +67,7 @@ def text_is_searched_by_its_words(fixture: Fixture) -> None:
     everywhere(fixture, "text", check)
 
 
-def settings_of_search_are_told_and_change(fixture: Fixture) -> None:
+def full_text_settings_are_read_and_updated(fixture: Fixture) -> None:
     ns = fixture.client.namespace("text")
     told = ns.schema()["title"].to_dict()["full_text_search"]
     expected = {"k1", "b", "k3", "language", "stemming", "remove_stopwords", "ascii_folding", "case_sensitive"}
@@ -80,4 +80,4 @@ def settings_of_search_are_told_and_change(fixture: Fixture) -> None:
 
 
 if __name__ == "__main__":
-    main([text_is_searched_by_its_words, settings_of_search_are_told_and_change], Fixture)
+    main([bm25_token_filters_highlights_and_fusion_survive_flush_and_kill, full_text_settings_are_read_and_updated], Fixture)

@@ -74,7 +74,7 @@ def stored(fixture: Fixture, name: str) -> numpy.ndarray:
     return vectors.astype(numpy.float16).astype(numpy.float32) if name == "half" else vectors
 
 
-def vectors_of_every_width_are_searched_by_each(fixture: Fixture) -> None:
+def f32_f16_and_i8_vectors_are_searched_and_returned(fixture: Fixture) -> None:
     ns = fixture.client.namespace("widths")
     for start in range(0, ROWS, 100):
         rows = []
@@ -120,7 +120,7 @@ def vectors_of_every_width_are_searched_by_each(fixture: Fixture) -> None:
     everywhere(fixture, "widths", check)
 
 
-def numbers_that_a_width_does_not_hold_are_bad_requests(fixture: Fixture) -> None:
+def invalid_vector_values_and_schema_changes_are_bad_requests(fixture: Fixture) -> None:
     ns = fixture.client.namespace("widths")
     row = {"id": 1, "vector": [0.0] * 24, "half": [0.0] * 40, "byte": [0] * 16}
 
@@ -142,7 +142,7 @@ def numbers_that_a_width_does_not_hold_are_bad_requests(fixture: Fixture) -> Non
     raises(bad, lambda: ns.update_schema(schema={"half": {"drop": True}}), "cannot be dropped")
 
 
-def parquet_files_hold_every_width(fixture: Fixture) -> None:
+def parquet_readers_decode_f32_f16_and_i8_vectors(fixture: Fixture) -> None:
     paths = [path for path in parquet_files.segments(fixture.folder)]
     equal(len(paths), 1, "segments")
     for reader, read in parquet_files.READERS.items():
@@ -159,7 +159,7 @@ def parquet_files_hold_every_width(fixture: Fixture) -> None:
             equal(found, stored(fixture, name)[3].tolist(), f"{reader} {name}")
 
 
-def scalars_bytes_and_sparse_vectors_come_back(fixture: Fixture) -> None:
+def scalars_bytes_and_sparse_vectors_round_trip(fixture: Fixture) -> None:
     ns = fixture.client.namespace("types")
     ref = uuid.uuid5(uuid.NAMESPACE_URL, "types")
     ns.write(
@@ -236,7 +236,7 @@ def scalars_bytes_and_sparse_vectors_come_back(fixture: Fixture) -> None:
     raises(bad, lambda: ns.write(upsert_rows=[{"id": "x", "day": {"a": 1}}]), "found object")
 
 
-def dropped_attribute_is_gone_and_its_name_begins_anew(fixture: Fixture) -> None:
+def dropped_attribute_is_gone_and_its_name_is_reusable(fixture: Fixture) -> None:
     ns = fixture.client.namespace("drops")
     ns.write(upsert_rows=[{"id": 1, "a": 1, "b": "x"}, {"id": 2, "a": 2}])
     fixture.flush("drops")
@@ -261,7 +261,7 @@ def dropped_attribute_is_gone_and_its_name_begins_anew(fixture: Fixture) -> None
     everywhere(fixture, "drops", check)
 
 
-def options_change_in_place(fixture: Fixture) -> None:
+def attribute_options_can_change_but_types_cannot(fixture: Fixture) -> None:
     ns = fixture.client.namespace("options")
     ns.write(
         upsert_rows=[{"id": 1, "t": "one"}],
@@ -289,12 +289,12 @@ def options_change_in_place(fixture: Fixture) -> None:
 
 
 TESTS = [
-    vectors_of_every_width_are_searched_by_each,
-    numbers_that_a_width_does_not_hold_are_bad_requests,
-    parquet_files_hold_every_width,
-    scalars_bytes_and_sparse_vectors_come_back,
-    dropped_attribute_is_gone_and_its_name_begins_anew,
-    options_change_in_place,
+    f32_f16_and_i8_vectors_are_searched_and_returned,
+    invalid_vector_values_and_schema_changes_are_bad_requests,
+    parquet_readers_decode_f32_f16_and_i8_vectors,
+    scalars_bytes_and_sparse_vectors_round_trip,
+    dropped_attribute_is_gone_and_its_name_is_reusable,
+    attribute_options_can_change_but_types_cannot,
 ]
 
 

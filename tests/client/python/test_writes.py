@@ -43,7 +43,7 @@ def shown(ns) -> dict:
     return {row.pop("id"): row for row in rows}
 
 
-def patches_change_what_they_name(fixture: Fixture) -> None:
+def patches_change_only_the_named_attributes(fixture: Fixture) -> None:
     ns = library(fixture, "patches")
     reply = ns.write(
         patch_rows=[{"id": 1, "title": "one"}, {"id": 7, "year": None}, {"id": 77, "title": "nobody"}],
@@ -73,7 +73,7 @@ def patches_change_what_they_name(fixture: Fixture) -> None:
         raises(turbopuffer.NotFoundError, write)
 
 
-def conditions_look_at_the_document_that_is_there(fixture: Fixture) -> None:
+def write_conditions_test_the_stored_document(fixture: Fixture) -> None:
     ns = library(fixture, "conditions")
     newer = ("year", "Lt", {"$ref_new": "year"})
     reply = ns.write(
@@ -110,7 +110,7 @@ def conditions_look_at_the_document_that_is_there(fixture: Fixture) -> None:
     raises(bad, lambda: ns.write(deletes=[1], upsert_condition=newer), "upsert_condition")
 
 
-def filters_delete_and_patch(fixture: Fixture) -> None:
+def delete_and_patch_by_filter_change_only_matching_rows(fixture: Fixture) -> None:
     ns = library(fixture, "filters")
     reply = ns.write(
         delete_by_filter=("year", "Gte", 1908),
@@ -126,7 +126,7 @@ def filters_delete_and_patch(fixture: Fixture) -> None:
     equal(list(rows), list(range(8)))
 
 
-def filter_beyond_its_limit_is_refused_or_partial(fixture: Fixture) -> None:
+def patch_by_filter_over_the_row_limit_is_refused_or_partial(fixture: Fixture) -> None:
     ns = fixture.namespace("many")
     n = 50_003
     for first in range(0, n, 25_000):
@@ -142,7 +142,7 @@ def filter_beyond_its_limit_is_refused_or_partial(fixture: Fixture) -> None:
     equal((reply.rows_patched, bool(reply.rows_remaining)), (3, False))
 
 
-def counters_counted_through_two_servers_lose_nothing(fixture: Fixture) -> None:
+def conditional_increments_through_two_servers_lose_no_update(fixture: Fixture) -> None:
     fixture.namespace("counter").write(upsert_rows=[{"id": 1, "n": 0}])
     applied: list[int] = []
 
@@ -170,7 +170,7 @@ def counters_counted_through_two_servers_lose_nothing(fixture: Fixture) -> None:
     equal(shown(fixture.namespace("counter"))[1]["n"], sum(applied), "increments")
 
 
-def metadata_of_a_read_only_namespace(fixture: Fixture) -> None:
+def read_only_flag_refuses_writes_on_every_server(fixture: Fixture) -> None:
     ns = library(fixture, "frozen")
     other = fixture.namespace("frozen", 1)
     equal(len(shown(other)), 10, "the other server has it open")
@@ -198,12 +198,12 @@ def metadata_of_a_read_only_namespace(fixture: Fixture) -> None:
 
 
 TESTS = [
-    patches_change_what_they_name,
-    conditions_look_at_the_document_that_is_there,
-    filters_delete_and_patch,
-    filter_beyond_its_limit_is_refused_or_partial,
-    counters_counted_through_two_servers_lose_nothing,
-    metadata_of_a_read_only_namespace,
+    patches_change_only_the_named_attributes,
+    write_conditions_test_the_stored_document,
+    delete_and_patch_by_filter_change_only_matching_rows,
+    patch_by_filter_over_the_row_limit_is_refused_or_partial,
+    conditional_increments_through_two_servers_lose_no_update,
+    read_only_flag_refuses_writes_on_every_server,
 ]
 
 
